@@ -7,7 +7,7 @@
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a benchmark prints its results and panics on errors")]
 
 use base::clock::boot_us;
-use engine::admission::{Admission, Ask, Options, Seed};
+use engine::admission::{Admission, AdmissionRequest, Options, PoolSeed};
 use gateway_config::{Config, DegradedMode};
 use ledger::holder::Request;
 use ledger::model::{
@@ -83,8 +83,8 @@ async fn node(dir: std::path::PathBuf, id: u64, addresses: [SocketAddr; NODES]) 
     let limits = PoolLimits { tokens: Some(plenty()), ..PoolLimits::default() };
     let mode = DegradedMode::FailClosed;
     let request_max = Duration::from_secs(60);
-    let seed = Seed { name: "pool".into(), limits, context: None, request_max, mode, is_target: false };
-    let mut options = Options::of(&Config::default());
+    let seed = PoolSeed { name: "pool".into(), limits, context: None, request_max, mode, is_target: false };
+    let mut options = Options::from_config(&Config::default());
     (options.node, options.life) = (NodeId(id), incarnation::next(&dir).unwrap());
     (options.pools, options.queue_depth, options.data_dir) = (vec![seed], 100_000, dir);
     Admission::start(group, options, &journal).await.unwrap().0
@@ -145,7 +145,7 @@ impl Load {
 }
 
 /// Builds an admission request for one of 100 API keys.
-fn ask(caller: usize) -> Ask {
+fn ask(caller: usize) -> AdmissionRequest {
     let mut id = [0; 16];
     id[0] = u8::try_from(caller % 100).unwrap();
     let scope = Scope { kind: ScopeKind::Key, id };
@@ -156,5 +156,5 @@ fn ask(caller: usize) -> Ask {
     let pool = PoolId::default();
     let priority = Priority(5);
     let request = Request { pool, tenant: Some(scope), tenants, priority, spend, weight: 100, replica: None };
-    Ask { pool: "pool".into(), max_wait, waited: Duration::ZERO, request, renews: None }
+    AdmissionRequest { pool: "pool".into(), max_wait, waited: Duration::ZERO, request, renews: None }
 }

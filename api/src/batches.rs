@@ -19,29 +19,29 @@ use std::sync::Arc;
 use store::identity::Caller;
 
 /// Creates the context of a newly arrived request.
-pub fn context(app: &App, request: &Request, family: Family) -> RequestContext {
-    inference::context(app, request, family)
+pub fn new_context(app: &App, request: &Request, family: Family) -> RequestContext {
+    inference::new_context(app, request, family)
 }
 
 /// Authenticates the caller without checking which routes the API key may use.
-pub fn caller<'a>(
+pub fn authenticate<'a>(
     app: &'a App,
     head: &'a http::request::Parts,
     client: Option<IpAddr>,
 ) -> BoxFuture<'a, Result<Arc<Caller>, Error>> {
     Box::pin(async move {
-        let caller = credential::of_key(&app.identity, &head.headers, &head.uri, client).await?;
-        credential::check_address(credential::payer(&app.identity, caller, &head.headers).await?, client)
+        let caller = credential::authenticate_key(&app.identity, &head.headers, &head.uri, client).await?;
+        credential::check_address(credential::resolve_payer(&app.identity, caller, &head.headers).await?, client)
     })
 }
 
 /// Returns the caller acting as the user, or in the team, that the headers specify.
-pub fn payer<'a>(
+pub fn resolve_payer<'a>(
     app: &'a App,
     caller: Arc<Caller>,
     headers: &'a HeaderMap,
 ) -> BoxFuture<'a, Result<Arc<Caller>, Error>> {
-    Box::pin(credential::payer(&app.identity, caller, headers))
+    Box::pin(credential::resolve_payer(&app.identity, caller, headers))
 }
 
 /// Finds the pool of a model that the caller may use.
@@ -49,7 +49,7 @@ pub fn payer<'a>(
 /// # Errors
 /// Returns [`Error::UnknownModel`] if the model does not exist, and [`Error::ModelNotAllowed`] if the caller may not
 /// use it.
-pub fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
+pub fn find_model(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
     pipeline::find(app, caller, model)
 }
 

@@ -1,17 +1,17 @@
 //! Adds up the cost of a finished call: the items of the model that produced the response, and those of each model that it called.
 
-use crate::tool_costs::{ToolCosts, kind_of};
-use dialects::chat::{BilledAs, Usage};
+use crate::tool_costs::{ToolCosts, endpoint_kind};
+use dialects::chat::{BillingTier, Usage};
 use engine::price_lookup::secondary_list_price;
 use engine::routing::Target;
-use gateway_config::prices::{Charge, Price, Prices, Terms};
-use store::usage::Billed;
+use gateway_config::prices::{BillingTerms, Charge, Price, Prices};
+use store::usage::BillingDetails;
 
 /// The prices that apply to one call.
 pub(crate) struct Biller<'a> {
     /// The price of the requested model.
     pub(crate) price: &'a Price,
-    pub(crate) terms: Terms,
+    pub(crate) terms: BillingTerms,
     pub(crate) prices: &'a dyn Prices,
     pub(crate) target: &'a Target,
     pub(crate) tools: Option<&'a ToolCosts>,
@@ -21,25 +21,25 @@ pub(crate) struct Biller<'a> {
 
 impl Biller<'_> {
     /// Returns the call's cost and the details for its usage record.
-    pub(crate) fn bill(&self, usage: &Usage) -> (Charge, Billed) {
-        let served_by = usage.served_by.as_deref().filter(|_| !self.is_dealt).map(|model| self.price_of(model));
+    pub(crate) fn bill(&self, usage: &Usage) -> (Charge, BillingDetails) {
+        let served_by = usage.served_by.as_deref().filter(|_| !self.is_dealt).map(|model| self.model_price(model));
         let mut total = served_by.as_ref().and_then(Option::as_ref).unwrap_or(self.price).bill(usage, self.terms);
         // The conservative rates are recorded only where they made a difference.
-        let recorded = Terms { is_conservative: self.terms.is_conservative && total.is_unpriced, ..self.terms };
-        let mut billed = Billed::of(usage, recorded, self.is_dealt);
+        let recorded = BillingTerms { is_conservative: self.terms.is_conservative && total.is_unpriced, ..self.terms };
+        let mut billed = BillingDetails::from_usage(usage, recorded, self.is_dealt);
         total.is_unpriced |= served_by == Some(None);
         for call in usage.sub_calls.iter().filter(|_| !self.is_dealt) {
             let price = match (call.model.as_deref(), call.tool) {
                 (None, None) => Some(self.price.clone()),
                 (model, _) => {
                     let of_tool = || self.tools?.own_price(call);
-                    let own = model.and_then(|model| self.prices.of(model)).filter(Price::is_known).or_else(of_tool);
-                    own.or_else(|| self.price_of(model?))
+                    let own = model.and_then(|model| self.prices.get(model)).filter(Price::is_known).or_else(of_tool);
+                    own.or_else(|| self.model_price(model?))
                 }
             };
-            let terms = Terms { kind: kind_of(call.tool), ..self.terms };
+            let terms = BillingTerms { kind: endpoint_kind(call.tool), ..self.terms };
             // An advisor runs in the same batch and region as its caller, but not at a faster tier.
-            let billed_as = Some(usage.billed_as).filter(|tier| *tier == BilledAs::Batch);
+            let billed_as = Some(usage.billed_as).filter(|tier| *tier == BillingTier::Batch);
             let in_region = usage.in_region && price.as_ref().is_some_and(|price| price.region_percent.is_some());
             let of_model = Usage { billed_as: billed_as.unwrap_or_default(), in_region, ..call.usage.clone() };
             let charge = price.unwrap_or_default().bill(&of_model, terms);
@@ -50,7 +50,7 @@ impl Biller<'_> {
         (total, billed)
     }
 
-    fn price_of(&self, model: &str) -> Option<Price> {
-        self.prices.of(model).filter(Price::is_known).or_else(|| secondary_list_price(self.prices, self.target, model))
+    fn model_price(&self, model: &str) -> Option<Price> {
+        self.prices.get(model).filter(Price::is_known).or_else(|| secondary_list_price(self.prices, self.target, model))
     }
 }

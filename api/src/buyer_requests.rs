@@ -9,9 +9,9 @@ use dialects::Route;
 use engine::app::App;
 use engine::body;
 use engine::error::Error;
-use engine::marketplace::{RunningSale, TAKEN_BACK};
+use engine::marketplace::{PREEMPTED_MARKER, RunningSale};
 use engine::off_reactor::off_reactor;
-use engine::rejection::Refusal;
+use engine::rejection::Rejection;
 use engine::request_context::RequestContext;
 use http::{HeaderName, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
@@ -36,7 +36,7 @@ pub(crate) async fn infer(
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
     let (mut head, body) = request.into_parts();
-    let visit = app.marketplace.visit(&head.headers)?;
+    let visit = app.marketplace.authenticate_buyer(&head.headers)?;
     let found = app.pools.find(visit.pool()).ok_or_else(|| Error::UnknownModel { model: visit.pool().to_owned() })?;
     let limits = app.board.limits(&found.pool.label).unwrap_or(found.pool.limits);
     context.caller = Some(visit.caller(&limits));
@@ -50,21 +50,23 @@ pub(crate) async fn infer(
     tokio::select! {
         outcome = pipeline::infer(app, route, Origin::Buyer, request, context) => {
             let sold = |response: Response<Body>| {
-                let is_stream = relay::is_stream_of(response.headers());
+                let is_stream = relay::is_event_stream(response.headers());
                 response.map(|body| Body::new(SoldBody::new(body, sale, is_stream)))
             };
-            outcome.map(sold).map_err(of_buyer)
+            outcome.map(sold).map_err(to_buyer_error)
         }
         () = ended.cancelled() => Err(Error::TakenBack),
     }
 }
 
 /// Converts a rejection by the pass's budget into `PassSpent`. Other errors are returned unchanged.
-fn of_buyer(error: Error) -> Error {
+fn to_buyer_error(error: Error) -> Error {
     match error {
         Error::Refused(
-            Refusal::Tenant { dimension, .. } | Refusal::Held { dimension, .. } | Refusal::NeverFits { dimension, .. },
-        ) if dimension == QuotaWindow::Total.money().dimension() => Error::PassSpent,
+            Rejection::Tenant { dimension, .. }
+            | Rejection::Held { dimension, .. }
+            | Rejection::NeverFits { dimension, .. },
+        ) if dimension == QuotaWindow::Total.budget().dimension() => Error::PassSpent,
         other => other,
     }
 }
@@ -96,7 +98,7 @@ impl http_body::Body for SoldBody {
             && self.body.take().is_some()
             && self.is_stream
         {
-            return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(TAKEN_BACK)))));
+            return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(PREEMPTED_MARKER)))));
         }
         let is_stream = self.is_stream;
         match &mut self.body {

@@ -9,7 +9,8 @@ use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response};
 
 /// The path prefixes of client routes. Operator routes do not allow cross-origin requests.
-const FOR_PAGES: [&str; 7] = ["/v1", "/anthropic", "/chat/", "/responses", "/embeddings", "/messages", "/models"];
+const CORS_PATH_PREFIXES: [&str; 7] =
+    ["/v1", "/anthropic", "/chat/", "/responses", "/embeddings", "/messages", "/models"];
 
 /// The time for which a browser may cache a preflight response, in seconds. Browsers do not honor a longer time.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
@@ -27,10 +28,10 @@ impl AllowedOrigins {
     }
 
     /// Returns the origin that the response must allow, or `None` if the request has no origin or is not allowed.
-    pub(crate) fn of<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
+    pub(crate) fn allowed_origin<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
         let origin = request.headers().get(header::ORIGIN)?;
         let path = request.uri().path();
-        if !FOR_PAGES.iter().any(|start| path.starts_with(start)) {
+        if !CORS_PATH_PREFIXES.iter().any(|start| path.starts_with(start)) {
             return None;
         }
         if self.is_any {
@@ -74,7 +75,7 @@ mod tests {
     fn origin(allowed: &[&str], path: &str, origin: &str) -> Option<String> {
         let config = Http { allowed_origins: allowed.iter().map(|&name| name.into()).collect(), ..Http::default() };
         let request = Request::builder().uri(path).header("origin", origin).body(()).unwrap();
-        AllowedOrigins::new(&config).of(&request).map(|value| value.to_str().unwrap().to_owned())
+        AllowedOrigins::new(&config).allowed_origin(&request).map(|value| value.to_str().unwrap().to_owned())
     }
 
     #[test]

@@ -7,17 +7,17 @@ mod surcharges;
 
 pub(crate) use estimator::estimate_cost;
 
-use crate::settlement::Learns;
+use crate::settlement::UsageLearner;
 use crate::target_prices::TargetPrices;
 use crate::tool_costs::ToolCosts;
 use dialects::chat::Usage;
 use dialects::provider_tools::ToolCap;
-use endpoints::OfKind;
-use engine::admission::{LimitOwner, Refusal};
+use endpoints::EndpointEstimate;
+use engine::admission::{LimitOwner, Rejection};
 use engine::app::App;
 use engine::error::Error;
 use engine::routing::{ResolvedModel, full_price, typical_output};
-use gateway_config::prices::{Price, Terms};
+use gateway_config::prices::{BillingTerms, Price};
 use ledger::model::{Dimension, QuotaKind, Spend, TenantLimits, Tenants};
 use std::sync::Arc;
 use store::identity::Caller;
@@ -25,10 +25,10 @@ use surcharges::TokenOptions;
 
 /// The highest numeric output cap that a voice response accepts. It corresponds to over three minutes of audio. Source:
 /// `realtime_response_create_params.py` in OpenAI's SDK.
-pub(crate) const SPOKEN_OUTPUT_MAX: u64 = 4_096;
+pub(crate) const VOICE_OUTPUT_MAX: u64 = 4_096;
 
 /// A request without a cap may reserve its remaining quota divided by this value, if that exceeds its usual allowance.
-const HELD_PART: u64 = 8;
+const QUOTA_SHARE_DIVISOR: u64 = 8;
 
 /// The estimated tokens and cost of a request at one pool.
 pub(crate) struct CostEstimate {
@@ -54,7 +54,7 @@ pub(crate) struct CostEstimate {
     /// The limit that shortened the response: a session limit or the model's context length.
     pub(crate) capped_by: Option<&'static str>,
     /// The size and price of the request according to its entry in the table of endpoint types.
-    pub(crate) of_kind: Option<Box<OfKind>>,
+    pub(crate) of_kind: Option<Box<EndpointEstimate>>,
     /// The request's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
     /// The limit on provider-run tool calls that is sent to the provider.
@@ -92,7 +92,7 @@ struct WorstCase {
 
 impl CostEstimate {
     /// Returns the tokens and cost of the request at its expected usage.
-    pub(crate) fn expected(&self) -> Spend {
+    pub(crate) fn expected_spend(&self) -> Spend {
         if self.is_fixed {
             return Spend { extra_tokens: 0, ..self.spend };
         }
@@ -100,23 +100,23 @@ impl CostEstimate {
     }
 
     /// Returns the quota and budget that remain if the request uses its expected amount.
-    pub(crate) fn left(&self, quota: Option<u64>, budget: Option<u64>) -> (Option<u64>, Option<u64>) {
-        let on_top = self.spend.cost_nano_usd.saturating_sub(self.expected().cost_nano_usd);
+    pub(crate) fn remaining_after(&self, quota: Option<u64>, budget: Option<u64>) -> (Option<u64>, Option<u64>) {
+        let on_top = self.spend.cost_nano_usd.saturating_sub(self.expected_spend().cost_nano_usd);
         let add = |left: Option<u64>, more: u64| left.map(|left| left.saturating_add(more));
         (add(quota, self.spend.extra_tokens), add(budget, on_top))
     }
 
     /// Returns the pool that updates its typical usage from this request when it completes.
-    pub(crate) fn learns(&self, choices: u64) -> Option<Learns> {
+    pub(crate) fn usage_learner(&self, choices: u64) -> Option<UsageLearner> {
         if self.is_fixed || self.of_kind.as_ref().is_some_and(|of| !of.measure.kind.is_like_chat()) {
             return None;
         }
-        let is_small = self.cap.is_some_and(|cap| cap <= typical_output::FIRST);
-        Some(Learns { pool: self.found.pool.clone(), choices: (!is_small).then_some(choices) })
+        let is_small = self.cap.is_some_and(|cap| cap <= typical_output::INITIAL_OUTPUT_TOKENS);
+        Some(UsageLearner { pool: self.found.pool.clone(), choices: (!is_small).then_some(choices) })
     }
 
     /// Switches the estimate to a supplier's price, or back to the model's own price if `supplier` is `None`.
-    pub(crate) fn price_at(&mut self, supplier: Option<Price>) {
+    pub(crate) fn set_supplier_price(&mut self, supplier: Option<Price>) {
         let price = match supplier {
             Some(price) => {
                 self.own_price.get_or_insert_with(|| Box::new(self.price.clone()));
@@ -128,17 +128,17 @@ impl CostEstimate {
             },
         };
         self.price = price;
-        self.spend.cost_nano_usd = self.expected().cost_nano_usd;
+        self.spend.cost_nano_usd = self.expected_spend().cost_nano_usd;
         if let Some(worst) = self.worst {
-            self.hold(worst);
+            self.reserve_worst_case(worst);
         }
     }
 
     /// Updates the spend so that quotas and budgets reserve the worst case.
-    fn hold(&mut self, worst: WorstCase) {
+    fn reserve_worst_case(&mut self, worst: WorstCase) {
         let WorstCase { tokens, money, output_max, choices, .. } = worst;
         if money {
-            self.spend.cost_nano_usd = self.cost_at_worst(&worst);
+            self.spend.cost_nano_usd = self.worst_case_cost(&worst);
         }
         if tokens {
             self.spend.extra_tokens = output_max.saturating_sub(self.output_max).saturating_mul(choices);
@@ -146,18 +146,18 @@ impl CostEstimate {
         self.worst = Some(worst);
     }
 
-    fn cost_at_worst(&self, worst: &WorstCase) -> u64 {
+    fn worst_case_cost(&self, worst: &WorstCase) -> u64 {
         let of_tools = self.tools.as_ref().zip(self.tool_cap).map_or(0, |(tools, cap)| tools.capped_nano_usd(cap));
         self.cost_without_capped_tools(worst).saturating_add(of_tools)
     }
 
     fn cost_without_capped_tools(&self, worst: &WorstCase) -> u64 {
         let is_conservative = self.is_budgeted && self.price.is_known() && self.own_price.is_none();
-        let terms = Terms { cache_write_percent: [worst.prompt_percent; 2], kind: None, is_conservative };
+        let terms = BillingTerms { cache_write_percent: [worst.prompt_percent; 2], kind: None, is_conservative };
         let completion = worst.output_max.saturating_mul(worst.choices);
         let usage = worst.options.worst_usage(self.prompt_tokens, completion, &self.price, terms);
         let cost = match worst.is_hard {
-            true => self.price.worst(&usage, terms),
+            true => self.price.max_cost(&usage, terms),
             false => self.price.bill(&Usage { cache_written: self.prompt_tokens, ..usage }, terms).nano_usd,
         };
         cost.saturating_add(worst.reserve_nano_usd)
@@ -179,43 +179,43 @@ impl CostEstimate {
                 most = middle - 1
             }
         }
-        let is_lower = kind.is_money() && fits < cap.most;
+        let is_lower = kind.is_budget() && fits < cap.most;
         if is_lower {
             self.tool_cap = Some(ToolCap { most: fits, ..cap });
-            self.hold(worst);
+            self.reserve_worst_case(worst);
         }
         is_lower
     }
 
     /// Returns the worst-case amount that the request needs from a quota if each choice is capped at `output_max`
     /// tokens.
-    pub(crate) fn needs(&self, kind: QuotaKind, output_max: u64) -> u64 {
-        let Some(worst) = self.worst else { return kind.of(self.spend) };
+    pub(crate) fn quota_needed(&self, kind: QuotaKind, output_max: u64) -> u64 {
+        let Some(worst) = self.worst else { return kind.units(self.spend) };
         let output_max = output_max.min(worst.output_max);
-        if kind.is_money() {
-            return self.cost_at_worst(&WorstCase { output_max, ..worst });
+        if kind.is_budget() {
+            return self.worst_case_cost(&WorstCase { output_max, ..worst });
         }
         self.prompt_tokens.saturating_add(output_max.saturating_mul(worst.choices))
     }
 
     /// Returns the highest output cap per choice at which the request needs no more than `free`.
-    pub(crate) fn output_for(&self, kind: QuotaKind, free: u64) -> u64 {
+    pub(crate) fn affordable_output(&self, kind: QuotaKind, free: u64) -> u64 {
         let mut fits = 0;
-        let mut most = self.output_max_at_worst();
+        let mut most = self.worst_case_output();
         while fits < most {
             let middle = most - (most - fits) / 2;
-            if self.needs(kind, middle) <= free { fits = middle } else { most = middle - 1 }
+            if self.quota_needed(kind, middle) <= free { fits = middle } else { most = middle - 1 }
         }
         fits
     }
 
     /// Returns the worst-case output tokens per choice.
-    pub(crate) fn output_max_at_worst(&self) -> u64 {
+    pub(crate) fn worst_case_output(&self) -> u64 {
         self.worst.map_or(self.output_max, |worst| worst.output_max)
     }
 
     /// Returns the lowest cap that allows `output` tokens per choice in addition to reasoning tokens.
-    pub(crate) fn beside_thoughts(&self, output: u64) -> u64 {
+    pub(crate) fn cap_with_reasoning(&self, output: u64) -> u64 {
         self.worst.map_or(output, |worst| output.saturating_add(worst.reasoning))
     }
 
@@ -226,15 +226,15 @@ impl CostEstimate {
             self.output_max = output_max;
             self.spend = self.price.spend(self.prompt_tokens, output_max.saturating_mul(worst.choices));
         }
-        self.hold(WorstCase { output_max, ..worst });
+        self.reserve_worst_case(WorstCase { output_max, ..worst });
         self.cap = Some(output_max);
         true
     }
 
     /// Returns the output allowance per choice while other requests have reserved part of the same quota. Those
     /// requests are unlikely to use their full reservations.
-    pub(crate) fn output_while_held(&self) -> u64 {
-        let most = self.output_max_at_worst();
+    pub(crate) fn contended_output(&self) -> u64 {
+        let most = self.worst_case_output();
         self.worst.map_or(most, |worst| worst.while_held.saturating_add(worst.reasoning).min(most))
     }
 
@@ -242,9 +242,9 @@ impl CostEstimate {
     ///
     /// The request reserves the usual allowance, or a fraction of the remaining quota if that is more. Otherwise, a few
     /// such requests would reserve a whole budget and use little of it.
-    fn hold_part_of(&mut self, quotas: impl Iterator<Item = (QuotaKind, u64)>) {
-        let least = self.output_while_held();
-        let parts = quotas.map(|(kind, free)| self.output_for(kind, free / HELD_PART));
+    fn cap_to_quota_share(&mut self, quotas: impl Iterator<Item = (QuotaKind, u64)>) {
+        let least = self.contended_output();
+        let parts = quotas.map(|(kind, free)| self.affordable_output(kind, free / QUOTA_SHARE_DIVISOR));
         if let Some(part) = parts.min() {
             self.cap_at(part.max(least));
         }
@@ -264,21 +264,21 @@ fn is_regional(found: &ResolvedModel) -> bool {
 }
 
 fn has_money_quota(tenant: &TenantLimits) -> bool {
-    tenant.quotas.iter().any(|(kind, _)| kind.is_money())
+    tenant.quotas.iter().any(|(kind, _)| kind.is_budget())
 }
 
 /// Returns whether the caller has a hard quota of a kind that `which` selects. Rate limits are ignored because they
 /// even out over time.
-fn refuses<'a>(tenants: impl Iterator<Item = &'a TenantLimits>, which: impl Fn(QuotaKind) -> bool) -> bool {
+fn has_hard_quota<'a>(tenants: impl Iterator<Item = &'a TenantLimits>, which: impl Fn(QuotaKind) -> bool) -> bool {
     let mut quotas = tenants.flat_map(|tenant| tenant.quotas.iter());
     quotas.any(|(kind, limit)| !limit.soft && which(kind))
 }
 
 /// Returns the output cap that keeps a request within the caller's per-request token limit.
-fn within_allowance(caller: &Caller, prompt: u64, output_max: u64, choices: u64) -> Result<u64, Error> {
+fn cap_to_request_limit(caller: &Caller, prompt: u64, output_max: u64, choices: u64) -> Result<u64, Error> {
     let Some(most) = caller.request_tokens_max else { return Ok(output_max) };
     match most.saturating_sub(prompt) / choices.max(1) {
-        0 => Err(Refusal::NeverFits { dimension: Dimension::Tokens, most, of: LimitOwner::UncheckedKeys }.into()),
+        0 => Err(Rejection::NeverFits { dimension: Dimension::Tokens, most, of: LimitOwner::UncheckedKeys }.into()),
         left => Ok(output_max.min(left)),
     }
 }

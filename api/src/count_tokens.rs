@@ -10,7 +10,7 @@ use dialects::shape::Input;
 use engine::app::App;
 use engine::body;
 use engine::error::Error;
-use engine::off_reactor::pass_off_reactor;
+use engine::off_reactor::scan_off_reactor;
 use engine::request_context::RequestContext;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, Response};
@@ -28,9 +28,14 @@ pub(crate) async fn count(
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
     let (mut head, body) = request.into_parts();
-    let mut caller =
-        credential::caller(&app.identity, &head.headers, &head.uri, RouteGroup::of(&route), context.arrival.client)
-            .await?;
+    let mut caller = credential::authenticate(
+        &app.identity,
+        &head.headers,
+        &head.uri,
+        RouteGroup::for_route(&route),
+        context.arrival.client,
+    )
+    .await?;
     context.caller = Some(caller.clone());
     let mut body = body::collect(&app.bodies, &head.headers, body, context).await?;
     let mut parsing =
@@ -39,12 +44,12 @@ pub(crate) async fn count(
     pipeline::take_out_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let wire = route.wire;
-    let asked = pass_off_reactor(&body, move |body| wire.head_to_count(body)).await??;
+    let asked = scan_off_reactor(&body, move |body| wire.parse_count_outline(body)).await??;
     let model = route.model.as_deref().unwrap_or(&asked.head.model);
     let found = pipeline::find(app, &caller, model)?;
     context.pool = Some(found.pool.label.clone());
     let tokens = prompt_tokens::count(&Arc::new(asked), &body, found.pool.tokenizer).await?;
-    let mut response = Response::new(Body::from(wire.counted(tokens)));
+    let mut response = Response::new(Body::from(wire.token_count_body(tokens)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
 }

@@ -7,17 +7,17 @@ use ledger::model::Spend;
 
 /// Returns the amount that a request is expected to take from the pool's limits. `prompt_tokens` is the gateway's own
 /// count of the input tokens in `spend`.
-pub(crate) fn expected(spend: Spend, prompt_tokens: u64, pool: &Pool) -> Spend {
+pub(crate) fn expected_spend(spend: Spend, prompt_tokens: u64, pool: &Pool) -> Spend {
     let output_tokens = spend.tokens.saturating_sub(prompt_tokens);
     let prompt = spend.tokens - output_tokens;
-    let counted = pool.counted_prompts.of(prompt);
+    let counted = pool.counted_prompts.estimate(prompt);
     let extra_tokens = spend.extra_tokens.saturating_add(prompt - counted);
     Spend { tokens: counted + output_tokens, extra_tokens, output_tokens, ..spend }
 }
 
 /// Returns the amount that a completed call takes from the limits. Rate limits count each cached token at
 /// `cached_percent` percent.
-pub(crate) fn used(usage: &Usage, charged: Spend, cached_percent: u8) -> Spend {
+pub(crate) fn actual_spend(usage: &Usage, charged: Spend, cached_percent: u8) -> Spend {
     let uncounted =
         usage.cached.min(usage.prompt).min(charged.tokens) * (100 - u64::from(cached_percent.min(100))) / 100;
     let tokens = charged.tokens - uncounted;
@@ -34,8 +34,8 @@ mod tests {
         let usage = Usage { prompt: 100_000, cached: 90_000, completion: 500, ..Usage::default() };
         let charged = Spend { cost_nano_usd: 7, ..Spend::tokens(100_500) };
         for (percent, tokens) in [(0, 10_500), (10, 19_500), (100, 100_500)] {
-            let used = used(&usage, charged, percent);
-            assert_eq!((used.tokens, used.tokens_in_all()), (tokens, 100_500), "{percent}");
+            let used = actual_spend(&usage, charged, percent);
+            assert_eq!((used.tokens, used.quota_tokens()), (tokens, 100_500), "{percent}");
             assert_eq!((used.output_tokens, used.cost_nano_usd), (500, 7));
         }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use store::identity::{Caller, Identity, LookupError, RouteGroup, TEAM_HEADER};
 
 /// The `people_by` value of a key whose requests specify their end user in the body.
-pub(crate) const IN_BODY: &str = "user";
+pub(crate) const END_USER_IN_BODY: &str = "user";
 
 /// Authenticates the caller, trying the in-memory cache first, and checks that the key may use the route group. Headers
 /// may specify the user or team that pays.
@@ -17,19 +17,19 @@ pub(crate) const IN_BODY: &str = "user";
 /// # Errors
 /// Returns [`Error::NoKey`], [`Error::BadKey`], [`Error::RouteNotAllowed`], [`Error::AddressNotAllowed`] or
 /// [`Error::KeysUnavailable`] if the corresponding check fails.
-pub(crate) async fn caller(
+pub(crate) async fn authenticate(
     identity: &Identity,
     headers: &HeaderMap,
     uri: &Uri,
     group: RouteGroup,
     client: Option<IpAddr>,
 ) -> Result<Arc<Caller>, Error> {
-    let caller = of_key(identity, headers, uri, client).await?;
+    let caller = authenticate_key(identity, headers, uri, client).await?;
     if !caller.scopes.allows(group) {
         return Err(Error::RouteNotAllowed { group: group.as_str() });
     }
     // The team that pays can have an allow-list too.
-    check_address(payer(identity, caller, headers).await?, client)
+    check_address(resolve_payer(identity, caller, headers).await?, client)
 }
 
 /// Rejects a caller whose IP allow-lists exclude the client.
@@ -42,13 +42,13 @@ pub(crate) fn check_address(caller: Arc<Caller>, client: Option<IpAddr>) -> Resu
 }
 
 /// Authenticates the caller from the API key alone.
-pub(crate) async fn of_key(
+pub(crate) async fn authenticate_key(
     identity: &Identity,
     headers: &HeaderMap,
     uri: &Uri,
     client: Option<IpAddr>,
 ) -> Result<Arc<Caller>, Error> {
-    let presented = presented(headers).or_else(|| in_query(uri)).ok_or(Error::NoKey)?;
+    let presented = key_from_headers(headers).or_else(|| key_from_query(uri)).ok_or(Error::NoKey)?;
     let lookup = match identity.lookup_cached(presented) {
         Some(lookup) => lookup,
         None => identity.lookup(presented).await,
@@ -57,23 +57,27 @@ pub(crate) async fn of_key(
         Ok(caller) => check_address(caller, client),
         Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),
         Err(LookupError::Token(why)) => Err(Error::BadToken { why }),
-        Err(LookupError::StoresDown) => identity.unchecked(presented, client).ok_or(Error::KeysUnavailable),
+        Err(LookupError::StoresDown) => identity.fail_open_caller(presented, client).ok_or(Error::KeysUnavailable),
     }
 }
 
 /// Returns the caller acting as the user, or in the team, that the headers specify.
-pub(crate) async fn payer(identity: &Identity, caller: Arc<Caller>, headers: &HeaderMap) -> Result<Arc<Caller>, Error> {
+pub(crate) async fn resolve_payer(
+    identity: &Identity,
+    caller: Arc<Caller>,
+    headers: &HeaderMap,
+) -> Result<Arc<Caller>, Error> {
     let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    if let Some(name) = caller.people_by().filter(|by| *by != IN_BODY).and_then(text) {
-        return Ok(Box::pin(identity.as_person(&caller, &name)).await?);
+    if let Some(name) = caller.end_user_source().filter(|by| *by != END_USER_IN_BODY).and_then(text) {
+        return Ok(Box::pin(identity.caller_for_end_user(&caller, &name)).await?);
     }
     match caller.user.and_then(|_| text(TEAM_HEADER)) {
-        Some(team) => Ok(Box::pin(identity.in_team(&caller, &team)).await?),
+        Some(team) => Ok(Box::pin(identity.caller_for_team(&caller, &team)).await?),
         None => Ok(caller),
     }
 }
 
-pub(crate) fn presented(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn key_from_headers(headers: &HeaderMap) -> Option<&str> {
     let bearer = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).and_then(|value| {
         let (scheme, key) = value.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
@@ -85,7 +89,7 @@ pub(crate) fn presented(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Returns the API key from the query string, where Gemini clients may put it.
-fn in_query(uri: &Uri) -> Option<&str> {
+fn key_from_query(uri: &Uri) -> Option<&str> {
     let is_geminis = ["/v1beta/models", "/v1/models"].iter().any(|start| uri.path().starts_with(start));
     base::query::get_raw(uri.query().filter(|_| is_geminis)?, "key").filter(|key| !key.is_empty())
 }

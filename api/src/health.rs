@@ -47,7 +47,7 @@ pub(crate) fn health(app: &App) -> Response<Body> {
 /// Returns the metrics in the Prometheus text format.
 pub(crate) async fn metrics(app: &App) -> Response<Body> {
     app.board.refresh().await;
-    app.metrics.body_bytes.set(app.bodies.memory.taken() as f64);
+    app.metrics.body_bytes.set(app.bodies.memory.reserved_bytes() as f64);
     match app.metrics.render(&*app.board, &app.identity) {
         Ok(mut text) => {
             targets::write(&mut text, &app.pools, &app.routing_policy.circuits);
@@ -67,7 +67,7 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
 
 /// Returns the most permissive mode that any model is in while the node has no majority.
 fn scheduling_degraded(app: &App) -> Option<&'static str> {
-    let active = app.board.modes();
+    let active = app.board.degraded_modes();
     let modes = [DegradedMode::FailOpen, DegradedMode::FairShare, DegradedMode::FailClosed];
     modes.into_iter().find(|mode| active.contains(mode)).map(mode_name)
 }

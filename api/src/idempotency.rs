@@ -17,7 +17,7 @@ use engine::envelope;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
-use engine::response_store::{AnswerRight, Answers, ClaimResult, CopiedBody, KeyedRequest, StoredAnswer};
+use engine::response_store::{ClaimResult, KeyedRequest, ResponseClaim, ResponseStoreHandle, SavedResponse, TeeBody};
 use http::header::HeaderValue;
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -26,7 +26,7 @@ use sha2::{Digest, Sha256};
 use store::identity::RouteGroup;
 
 /// The header that contains the idempotency key.
-pub(crate) const KEY: &str = "idempotency-key";
+pub(crate) const KEY_HEADER: &str = "idempotency-key";
 
 /// The maximum length of an idempotency key.
 const KEY_BYTES_MAX: usize = 255;
@@ -47,10 +47,10 @@ pub(crate) async fn infer(
 ) -> Result<Response<Body>, Error> {
     let (mut head, body) = request.into_parts();
     let client = context.arrival.client;
-    let group = RouteGroup::of(&route);
-    let caller = credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?;
+    let group = RouteGroup::for_route(&route);
+    let caller = credential::authenticate(&app.identity, &head.headers, &head.uri, group, client).await?;
     context.caller = Some(caller.clone());
-    let key = head.headers.get(KEY).map_or(&b""[..], HeaderValue::as_bytes);
+    let key = head.headers.get(KEY_HEADER).map_or(&b""[..], HeaderValue::as_bytes);
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
         return Err(Error::invalid(
             "Idempotency-Key",
@@ -58,7 +58,7 @@ pub(crate) async fn infer(
         ));
     }
     // End users who share an API key must not receive each other's responses.
-    let person = caller.people_by().and(caller.user);
+    let person = caller.end_user_source().and(caller.user);
     let key = short_hash(&[&caller.key_id, person.as_ref().map_or(&[], |id| &id[..]), key]);
     let (body, upload) = body::collect_any(&app.bodies, (&route, &head.headers), body, context).await?;
     // Gemini streams have two formats under the same path.
@@ -68,15 +68,15 @@ pub(crate) async fn infer(
     if let Some(upload) = upload {
         head.extensions.insert(upload);
     }
-    let right = match begin(&app.answers, KeyedRequest { owner: caller.key_id, key, asked }, context).await? {
-        Turn::Answered(kept) => return Ok(kept.into_response()),
-        Turn::AnswerRight(right) => right,
+    let right = match claim_key(&app.answers, KeyedRequest { owner: caller.key_id, key, asked }, context).await? {
+        KeyClaim::Answered(kept) => return Ok(kept.into_response()),
+        KeyClaim::AnswerRight(right) => right,
     };
     context.body = Some(body);
     let request = Box::new(Request::from_parts(head, Body::empty()));
     let outcome = pipeline::infer(app, route, Origin::Client, request, context).await;
     let Some(right) = right else { return outcome };
-    keep(app, right, outcome, context).await
+    store_outcome(app, right, outcome, context).await
 }
 
 fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
@@ -85,24 +85,28 @@ fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
 }
 
 /// The result of claiming an idempotency key.
-enum Turn {
+enum KeyClaim {
     /// This request is to be served. Contains `None` if there is no ledger, in which case nothing is stored.
-    AnswerRight(Option<AnswerRight>),
+    AnswerRight(Option<ResponseClaim>),
     /// Another request has already produced the response.
-    Answered(StoredAnswer),
+    Answered(SavedResponse),
 }
 
 /// Claims the idempotency key, or waits for the response of the request that has claimed it.
-async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext) -> Result<Turn, Error> {
-    let Some(store) = answers.store() else { return Ok(Turn::AnswerRight(None)) };
+async fn claim_key(
+    answers: &ResponseStoreHandle,
+    keyed: KeyedRequest,
+    context: &RequestContext,
+) -> Result<KeyClaim, Error> {
+    let Some(store) = answers.store() else { return Ok(KeyClaim::AnswerRight(None)) };
     // The last request whose stored response was looked up and not found.
     let mut empty = None;
     for _ in 0..TRIES_MAX {
-        let known = store.standing(keyed.key).filter(|claim| empty != Some(claim.request));
+        let known = store.current_claim(keyed.key).filter(|claim| empty != Some(claim.request));
         let claim = match known {
             Some(claim) => claim,
             None => match store.claim(keyed, context.arrival.id).await? {
-                ClaimResult::AnswerRight(right) => return Ok(Turn::AnswerRight(Some(right))),
+                ClaimResult::AnswerRight(right) => return Ok(KeyClaim::AnswerRight(Some(right))),
                 ClaimResult::By(claim) => claim,
                 ClaimResult::Over => continue,
             },
@@ -115,8 +119,8 @@ async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext)
         if empty == Some(request) {
             return Err(Error::OutcomeUnknown);
         }
-        match store.answer_of(node, request).await {
-            Ok(Some(kept)) => return Ok(Turn::Answered(kept)),
+        match store.fetch_response(node, request).await {
+            Ok(Some(kept)) => return Ok(KeyClaim::Answered(kept)),
             Ok(None) => empty = Some(request),
             Err(cause) => {
                 tracing::warn!(request_id = %context.arrival.id, cause, "failed to fetch the stored response for an idempotency key");
@@ -128,22 +132,22 @@ async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext)
 }
 
 /// Stores a request's outcome. A failed request that cost nothing releases its key, so that a retry is executed.
-async fn keep(
+async fn store_outcome(
     app: &App,
-    right: AnswerRight,
+    right: ResponseClaim,
     outcome: Result<Response<Body>, Error>,
     context: &RequestContext,
 ) -> Result<Response<Body>, Error> {
     match outcome {
-        Ok(response) if response.status().is_success() || context.was_charged => Ok(CopiedBody::wrap(response, right)),
+        Ok(response) if response.status().is_success() || context.was_charged => Ok(TeeBody::wrap(response, right)),
         Err(error) if context.was_charged => {
             let subject = context.subject(&app.admission, &error);
-            let mut response = envelope::respond_about(&error, &subject, context.family, context.arrival.id);
+            let mut response = envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id);
             // A retry would receive the same response.
             response.headers_mut().insert("x-should-retry", HeaderValue::from_static("false"));
             let (head, body) = response.into_parts();
             let body = body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());
-            right.keep(StoredAnswer::of(&head, context.arrival.id), &body).await;
+            right.save(SavedResponse::from_head(&head, context.arrival.id), &body).await;
             Err(error)
         }
         outcome => {

@@ -2,7 +2,7 @@
 //! to the pipeline, and builds the response.
 
 use crate::origin::Origin;
-use crate::stream_keepalive::EarlyReply;
+use crate::stream_keepalive::KeepaliveFuture;
 use crate::{buyer_requests, idempotency, pipeline, request_rules, response_headers};
 use axum::body::Body;
 use axum::extract::Request;
@@ -11,9 +11,9 @@ use engine::app::App;
 use engine::envelope;
 use engine::error::Error;
 use engine::marketplace;
-use engine::metrics::RequestEnd;
+use engine::metrics::RequestOutcome;
 use engine::request_context::{Arrival, RequestContext};
-use engine::traces::Traced;
+use engine::traces::TracedFuture;
 use futures_util::future::BoxFuture;
 use http::{HeaderName, Response};
 use std::sync::Arc;
@@ -22,24 +22,24 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct CountedBody(pub(crate) bytes::Bytes);
 
-pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> EarlyReply {
-    let mut context = context(&app, &request, route.wire.family());
+pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> KeepaliveFuture {
+    let mut context = new_context(&app, &request, route.wire.family());
     context.body = request.extensions_mut().remove().map(|CountedBody(body)| body);
     context.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
-    context.trace = app.traces.begin(request.headers(), context.arrival.id.0, context.arrival.at_us);
+    context.trace = app.traces.start_trace(request.headers(), context.arrival.id.0, context.arrival.at_us);
     let trace = context.trace.as_ref().map(|trace| trace.id());
     let wire = route.wire;
     let watched = (context.arrival.id, context.called.clone());
     let watching = app.clone();
     let serving: BoxFuture<'static, Response<Body>> =
         // A buyer's request may carry an idempotency key, which the buyer's own gateway handles.
-        if request.headers().contains_key(marketplace::PASS) && route.kind.is_none() {
+        if request.headers().contains_key(marketplace::PASS_HEADER) && route.kind.is_none() {
             Box::pin(async move {
                 let outcome = buyer_requests::infer(&app, route, request, &mut context).await;
                 finish(&app, &context, outcome)
             })
-        } else if request.headers().contains_key(const { HeaderName::from_static(idempotency::KEY) }) {
-            Box::pin(infer_once(app, route, request, context))
+        } else if request.headers().contains_key(const { HeaderName::from_static(idempotency::KEY_HEADER) }) {
+            Box::pin(infer_idempotent(app, route, request, context))
         } else {
             Box::pin(async move {
                 // A realtime session attaches its origin to the request. It always takes this branch, because the
@@ -50,14 +50,19 @@ pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> E
             })
         };
     let serving = match trace {
-        Some(trace) => Box::pin(Traced::new(trace, serving)),
+        Some(trace) => Box::pin(TracedFuture::new(trace, serving)),
         None => serving,
     };
-    EarlyReply::new(watching, watched, wire, serving)
+    KeepaliveFuture::new(watching, watched, wire, serving)
 }
 
 /// Serves a request with an idempotency key in a separate task, so that it continues if the client disconnects.
-async fn infer_once(app: Arc<App>, route: Route, request: Box<Request>, mut context: RequestContext) -> Response<Body> {
+async fn infer_idempotent(
+    app: Arc<App>,
+    route: Route,
+    request: Box<Request>,
+    mut context: RequestContext,
+) -> Response<Body> {
     let family = context.family;
     let id = context.arrival.id;
     let served = tokio::spawn(async move {
@@ -74,13 +79,13 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
     if let Err(error) = &outcome
         && !context.was_sent
     {
-        app.metrics.ended(RequestEnd::Refused);
+        app.metrics.record_outcome(RequestOutcome::Refused);
         engine::unsent_requests::count(app, context, error);
     }
     response_headers::finish(app, context, outcome)
 }
 
-pub(crate) fn context(app: &App, request: &Request, family: Family) -> RequestContext {
+pub(crate) fn new_context(app: &App, request: &Request, family: Family) -> RequestContext {
     let arrival = request.extensions().get::<Arrival>().copied();
     let arrival =
         arrival.unwrap_or_else(|| Arrival { id: app.ids.next(), at_us: base::clock::boot_us(), client: None });

@@ -36,4 +36,4 @@ mod tests;
 mod tool_costs;
 
 pub use routes::router;
-pub use server::{Drained, serve};
+pub use server::{DrainOutcome, serve};

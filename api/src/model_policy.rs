@@ -1,6 +1,6 @@
 //! Decides which models a caller may use, including models that a request names outside its `model` field.
 
-use crate::relay::Line;
+use crate::relay::RealtimeRoute;
 use engine::app::App;
 use engine::error::Error;
 use engine::routing::{Pool, ResolvedModel};
@@ -54,10 +54,10 @@ pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
     !caller.models.is_empty()
         || caller.regions().is_some()
         || caller.pass.is_some()
-        || caller.tenants_of_models().next().is_some()
+        || caller.model_tenants().next().is_some()
         // The request is charged at the requested model's price.
-        || caller.tenants.iter().any(|tenant| tenant.quotas.iter().any(|(kind, _)| kind.is_money()))
-        || app.firewall.now().document.as_ref().is_some_and(|document| document.rules.has_model_scopes())
+        || caller.tenants.iter().any(|tenant| tenant.quotas.iter().any(|(kind, _)| kind.is_budget()))
+        || app.firewall.active_rules().document.as_ref().is_some_and(|document| document.rules.has_model_scopes())
 }
 
 /// Checks a model that the upstream runs alongside the requested model, such as a transcription model or a tool's
@@ -70,7 +70,7 @@ pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
 /// Returns [`Error::ModelNotAllowed`] if the caller may use none of the models.
 pub(crate) fn check_secondary(app: &App, caller: &Caller, name: &str) -> Result<Vec<ModelNames>, Error> {
     let has_upstream_name =
-        |pool: &Arc<Pool>| pool.targets.iter().any(|target| *target.model_named(&pool.label) == *name);
+        |pool: &Arc<Pool>| pool.targets.iter().any(|target| *target.upstream_model(&pool.label) == *name);
     let configured = app.pools.all().into_iter().filter(has_upstream_name);
     let mut models: Vec<_> = configured.map(|pool| ModelNames::resolve(app, &pool.label)).collect();
     if models.is_empty() || app.pools.find(name).is_some() {
@@ -89,14 +89,14 @@ pub(crate) fn check_secondary(app: &App, caller: &Caller, name: &str) -> Result<
 /// # Errors
 /// Returns the errors of [`find`], [`Error::OutsideRegions`] if the target is outside the caller's regions, and
 /// [`Error::Rule`] if the target is no longer configured.
-pub(crate) fn check_line(app: &App, caller: &Caller, line: &Line) -> Result<ResolvedModel, Error> {
+pub(crate) fn check_realtime_route(app: &App, caller: &Caller, line: &RealtimeRoute) -> Result<ResolvedModel, Error> {
     let requested = find(app, caller, &line.asked)?;
     let target = app.pools.current_target(&line.found, &line.target).ok_or_else(|| Error::Rule {
         code: "target_removed",
         problem: "The target that served this session was removed or changed. Open a new connection.".to_owned(),
     })?;
     match caller.regions() {
-        Some(regions) if !target.is_within(regions, &line.found.model) => {
+        Some(regions) if !target.is_in_regions(regions, &line.found.model) => {
             Err(Error::OutsideRegions { regions: regions.join(", ") })
         }
         _ => Ok(requested),

@@ -89,12 +89,13 @@ pub(crate) async fn list(
     uri: &Uri,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let caller = credential::caller(&app.identity, headers, uri, RouteGroup::Models, context.arrival.client).await?;
+    let caller =
+        credential::authenticate(&app.identity, headers, uri, RouteGroup::Models, context.arrival.client).await?;
     context.caller = Some(caller.clone());
     let now: HashMap<String, PoolLimits> = app.board.pools().into_iter().map(|pool| (pool.pool, pool.limits)).collect();
-    let shown = shown(app, &caller);
+    let shown = visible_models(app, &caller);
     let limits = |pool: &Pool| now.get(&*pool.label).copied().unwrap_or(pool.limits);
-    let models = shown.iter().map(|(id, pool)| said(context.family, id, pool, limits(pool))).collect();
+    let models = shown.iter().map(|(id, pool)| model_view(context.family, id, pool, limits(pool))).collect();
     let list = match context.family {
         Family::Openai => List::Openai { object: "list", data: models },
         Family::Anthropic => {
@@ -110,30 +111,31 @@ pub(crate) async fn list(
 }
 
 /// Handles `GET /v1/models/{id}`.
-pub(crate) async fn one(
+pub(crate) async fn retrieve(
     app: &App,
     headers: &HeaderMap,
     uri: &Uri,
     id: &str,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let caller = credential::caller(&app.identity, headers, uri, RouteGroup::Models, context.arrival.client).await?;
+    let caller =
+        credential::authenticate(&app.identity, headers, uri, RouteGroup::Models, context.arrival.client).await?;
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownModel { model: id.to_owned() };
-    if let Some(pool) = named(app, &caller, id) {
+    if let Some(pool) = find_allowed_pool(app, &caller, id) {
         let limits = app.board.limits(&pool.label).unwrap_or(pool.limits);
-        return Ok(json_response(StatusCode::OK, &said(context.family, id, &pool, limits)));
+        return Ok(json_response(StatusCode::OK, &model_view(context.family, id, &pool, limits)));
     }
     // A name that a wildcard pool serves is also a model, although it cannot be listed.
     let found = app.pools.find(id).filter(|_| caller.models.allows(id)).ok_or_else(unknown)?;
-    Ok(json_response(StatusCode::OK, &said(context.family, id, &found.pool, found.pool.limits)))
+    Ok(json_response(StatusCode::OK, &model_view(context.family, id, &found.pool, found.pool.limits)))
 }
 
 /// Returns the names that a key may request: models, aliases, and names in the key's allow-list that only a pattern
 /// serves.
 ///
 /// Patterns are omitted, because a menu built from this list would offer them as models.
-fn shown(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
+fn visible_models(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
     let is_name = |name: &str| !name.contains('*');
     let pools = app.pools.all().into_iter();
     let pools = pools.filter(|pool| is_name(&pool.label) && caller.models.allows(&pool.label));
@@ -144,7 +146,7 @@ fn shown(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
         }
     }
     for (alias, stands_for) in app.pools.aliases().iter() {
-        if let Some(pool) = of_alias(app, caller, alias, stands_for) {
+        if let Some(pool) = alias_pool(app, caller, alias, stands_for) {
             models.insert(alias.clone(), pool);
         }
     }
@@ -152,26 +154,26 @@ fn shown(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
 }
 
 /// Returns the pool of the model or alias named `id`, if the caller may use it.
-fn named(app: &App, caller: &Caller, id: &str) -> Option<Arc<Pool>> {
-    let alias = app.pools.aliases().get(id).and_then(|stands_for| of_alias(app, caller, id, stands_for));
-    alias.or_else(|| app.pools.named(id).filter(|_| caller.models.allows(id)))
+fn find_allowed_pool(app: &App, caller: &Caller, id: &str) -> Option<Arc<Pool>> {
+    let alias = app.pools.aliases().get(id).and_then(|stands_for| alias_pool(app, caller, id, stands_for));
+    alias.or_else(|| app.pools.get(id).filter(|_| caller.models.allows(id)))
 }
 
-fn of_alias(app: &App, caller: &Caller, alias: &str, stands_for: &str) -> Option<Arc<Pool>> {
+fn alias_pool(app: &App, caller: &Caller, alias: &str, stands_for: &str) -> Option<Arc<Pool>> {
     let may = caller.models.allows(alias) || caller.models.allows(stands_for);
     app.pools.find(alias).filter(|_| may).map(|found| found.pool)
 }
 
-fn said<'a>(family: Family, id: &'a str, pool: &'a Pool, limits: PoolLimits) -> ModelView<'a> {
+fn model_view<'a>(family: Family, id: &'a str, pool: &'a Pool, limits: PoolLimits) -> ModelView<'a> {
     let (context, output) = pool.model_limits(id);
     match family {
         Family::Openai => ModelView::Openai {
             id,
             object: "model",
             created: 0,
-            owned_by: &pool.first().name,
+            owned_by: &pool.first_target().name,
             tokligence: Details {
-                provider: &pool.first().name,
+                provider: &pool.first_target().name,
                 context_length: context,
                 max_output_tokens: output,
                 capacity: Capacity {

@@ -1,6 +1,6 @@
 //! The origin of a request, and the ways in which the pipeline treats each origin differently.
 
-use crate::relay::Line;
+use crate::relay::RealtimeRoute;
 use engine::batch_line::BatchLine;
 use engine::routing::Target;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(crate) enum Origin {
     /// A line of a batch, which uses only spare capacity.
     Batch(Arc<dyn BatchLine>),
     /// A response or transcription in an open realtime session, which must use that session's provider WebSocket.
-    Realtime(Arc<Line>),
+    Realtime(Arc<RealtimeRoute>),
     /// A request from a marketplace buyer, which is authorized by a pass instead of an API key.
     Buyer,
 }
@@ -41,7 +41,7 @@ impl Origin {
 
     /// Returns the target whose batch service handles the request instead of a direct upstream call.
     pub(crate) fn batch_service(&self) -> Option<&Arc<Target>> {
-        self.batch_line()?.service()
+        self.batch_line()?.service_target()
     }
 
     /// Returns whether the request may interrupt a buyer's response to get capacity.
@@ -56,7 +56,7 @@ impl Origin {
     pub(crate) fn may_use_cache(&self) -> bool {
         match self {
             Self::Client | Self::Realtime(_) => true,
-            Self::Batch(line) => line.service().is_none(),
+            Self::Batch(line) => line.service_target().is_none(),
             Self::Buyer => false,
         }
     }
@@ -66,7 +66,7 @@ impl Origin {
         match self {
             Self::Client | Self::Realtime(_) => true,
             // A line for a provider's batch service is checked when it is submitted.
-            Self::Batch(line) => line.service().is_none(),
+            Self::Batch(line) => line.service_target().is_none(),
             // A pass is valid for its whole request.
             Self::Buyer => false,
         }

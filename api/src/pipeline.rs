@@ -27,12 +27,12 @@ mod route;
 mod verdict;
 
 pub(crate) use crate::model_policy::find;
-pub(crate) use end_user::take_out as take_out_end_user;
+pub(crate) use end_user::extract as take_out_end_user;
 
 use crate::cost_estimate::CostEstimate;
 use crate::origin::Origin;
-use crate::relay::{self, CacheStep, Terms};
-use crate::request_encoding::{PreparedRequest, Source};
+use crate::relay::{self, CacheStep, RelayOptions};
+use crate::request_encoding::{EncodingInput, PreparedRequest};
 use crate::responses::StoredConversation;
 use crate::settlement::Call;
 use admit::admit;
@@ -41,24 +41,24 @@ use bytes::Bytes;
 use call::call;
 use connect::{LateRequest, Renewal, renew};
 use dialects::Route;
-use dialects::endpoints::Attached;
+use dialects::endpoints::Attachments;
 use dialects::request_outline::RequestOutline;
-use engine::admission::{Admitted, Session};
+use engine::admission::{AdmissionPermit, Session};
 use engine::app::App;
-use engine::attempts::{Attempts, ChosenTarget, FinalFailure, Repeat};
+use engine::attempts::{Attempts, ChosenTarget, FinalFailure, ResendReason};
 use engine::body::{ParsingCost, Upload};
 use engine::error::Error;
 use engine::off_reactor::is_large;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
-use engine::screening::AnswerRules;
-use engine::upstream::{Answer, Checkout};
+use engine::screening::ResponseRules;
+use engine::upstream::{Checkout, UpstreamResponse};
 use http::{HeaderMap, Request, Response, Uri};
 use identify::identify;
 use ledger::model::Priority;
 use policy::{AppliedPolicy, OriginalRequest};
 use read::read;
-use recheck::Presented;
+use recheck::PresentedCredentials;
 use route::route;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +81,7 @@ struct IdentifiedRequest {
 struct ReadRequest {
     origin: Origin,
     caller: Arc<Caller>,
-    presented: Presented,
+    presented: PresentedCredentials,
     original: OriginalRequest,
     /// The policy that turned `original` into `body`, `asked` and `screening`.
     policy: AppliedPolicy,
@@ -108,7 +108,7 @@ struct ReadRequest {
     /// The connection that the request kept during the renewal.
     checkout: Option<Checkout>,
     /// The firewall rules for the response.
-    screening: Option<Arc<AnswerRules>>,
+    screening: Option<Arc<ResponseRules>>,
     /// The files of a multipart request.
     upload: Option<Arc<Upload>>,
     /// The response cache's action for the request.
@@ -116,11 +116,11 @@ struct ReadRequest {
 }
 
 /// Returns the non-text input of a request.
-fn attached(upload: Option<&Upload>, origin: &Origin) -> Attached {
+fn attachments(upload: Option<&Upload>, origin: &Origin) -> Attachments {
     match (upload, origin) {
         (Some(upload), _) => upload.attached,
         (None, Origin::Realtime(line)) => line.attached,
-        (None, _) => Attached::default(),
+        (None, _) => Attachments::default(),
     }
 }
 
@@ -131,27 +131,27 @@ impl ReadRequest {
     }
 
     /// Returns whether a provider's batch service serves the request.
-    fn is_for_service(&self) -> bool {
+    fn uses_batch_service(&self) -> bool {
         self.origin.batch_service().is_some()
     }
 
-    fn source(&self) -> Source<'_> {
+    fn source(&self) -> EncodingInput<'_> {
         let Self { asked, body, conversation, fit, attempts, headers, parsing, .. } = self;
-        Source { asked, body, conversation: conversation.as_ref(), fit, attempts, headers, parsing }
+        EncodingInput { asked, body, conversation: conversation.as_ref(), fit, attempts, headers, parsing }
     }
 
     /// Returns whether the request is encoded before admission.
-    fn is_written_ahead(&self) -> bool {
-        is_large(&self.body) || self.renewal.is_some() || self.attempts.repeats.has(Repeat::NewAdmission)
+    fn is_encoded_early(&self) -> bool {
+        is_large(&self.body) || self.renewal.is_some() || self.attempts.repeats.has_resent(ResendReason::NewAdmission)
     }
 
     /// Encodes the request for a target before admission.
-    async fn write_ahead(&mut self, target: &Target) -> Result<(), Error> {
+    async fn encode_early(&mut self, target: &Target) -> Result<(), Error> {
         if self.is_cached() {
             return Ok(());
         }
         let mut ahead = std::mem::take(&mut self.ahead);
-        let written = ahead.write(self.source(), target).await;
+        let written = ahead.encode(self.source(), target).await;
         self.ahead = ahead;
         written
     }
@@ -166,18 +166,18 @@ struct RoutedRequest {
 /// A request that has been admitted.
 struct ReadyRequest {
     routed: RoutedRequest,
-    admitted: Box<Admitted>,
+    admitted: Box<AdmissionPermit>,
 }
 
 /// The outcome for a request that is denied capacity.
-enum Denied {
+enum AdmissionDenial {
     /// Only suppliers are unavailable, so the request is routed again.
     Here(Box<ReadRequest>),
     Everywhere(Box<FinalFailure>),
 }
 
 /// The outcome of one call.
-enum Turn {
+enum CallOutcome {
     /// The upstream is responding.
     Answered(Box<RunningCall>),
     /// The request must be routed again. Nothing has been sent to the client.
@@ -191,8 +191,8 @@ enum Turn {
 /// A call whose upstream has started to respond.
 struct RunningCall {
     call: Call,
-    answer: Answer,
-    terms: Box<Terms>,
+    answer: UpstreamResponse,
+    terms: Box<RelayOptions>,
 }
 
 /// Serves one inference request of any endpoint type and API format.
@@ -218,20 +218,20 @@ pub(crate) async fn infer(
         read = loop {
             let ready = match admission {
                 Ok(ready) => ready,
-                Err(Denied::Here(again)) => break again,
-                Err(Denied::Everywhere(failed)) => return respond_with_failure(app, *failed, context),
+                Err(AdmissionDenial::Here(again)) => break again,
+                Err(AdmissionDenial::Everywhere(failed)) => return respond_with_failure(app, *failed, context),
             };
             match Box::pin(call(app, ready, context)).await? {
-                Turn::Answered(called) => {
+                CallOutcome::Answered(called) => {
                     let RunningCall { call, answer, terms } = *called;
                     // The response body settles the call before its last byte.
                     let outcome = Box::pin(relay::relay(&app.client, call, answer, terms)).await;
                     context.was_charged |= outcome.is_err();
                     return outcome;
                 }
-                Turn::Late(late) => admission = Box::pin(renew(app, late, context)).await,
-                Turn::Again(again) => break again,
-                Turn::Failed(failed) => return respond_with_failure(app, *failed, context),
+                CallOutcome::Late(late) => admission = Box::pin(renew(app, late, context)).await,
+                CallOutcome::Again(again) => break again,
+                CallOutcome::Failed(failed) => return respond_with_failure(app, *failed, context),
             }
         };
     }
@@ -245,7 +245,7 @@ fn respond_with_failure(
 ) -> Result<Response<Body>, Error> {
     context.was_sent = failed.ended.is_some();
     if let Some(ended) = failed.ended {
-        app.metrics.ended(ended);
+        app.metrics.record_outcome(ended);
     }
     failed.response.map(|response| response.map(Body::from))
 }

@@ -5,22 +5,22 @@ use bytes::Bytes;
 use dialects::request_outline::RequestOutline;
 use dialects::tokens::{Meter, Tokenizer};
 use engine::error::Error;
-use engine::off_reactor::words_off_reactor;
+use engine::off_reactor::analyze_off_reactor;
 use std::sync::Arc;
 
 /// The largest body for which known text is looked up inline. The lookup takes up to 0.1 ms at this size.
-const KNOWN_BYTES_MAX: usize = 1 << 20;
+const INLINE_LOOKUP_BYTES_MAX: usize = 1 << 20;
 
 /// Counts the input tokens of a request body.
 ///
 /// # Errors
 /// Returns an error if the node is shutting down.
 pub(crate) async fn count(asked: &Arc<RequestOutline>, body: &Bytes, tokenizer: Tokenizer) -> Result<u64, Error> {
-    if body.len() <= KNOWN_BYTES_MAX
-        && let Some(tokens) = asked.count_known_prompt(body, tokenizer)
+    if body.len() <= INLINE_LOOKUP_BYTES_MAX
+        && let Some(tokens) = asked.count_cached_prompt(body, tokenizer)
     {
         return Ok(tokens);
     }
     let asked = asked.clone();
-    words_off_reactor(body, move |body| asked.count_prompt(body, Meter::new(tokenizer))).await
+    analyze_off_reactor(body, move |body| asked.count_prompt(body, Meter::new(tokenizer))).await
 }

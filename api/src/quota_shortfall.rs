@@ -2,11 +2,11 @@
 //! for running requests, or is rejected because the quota is exhausted.
 
 use crate::cost_estimate::CostEstimate;
-use engine::admission::{Refusal, Shortfall};
+use engine::admission::{Rejection, Shortfall};
 use engine::app::App;
 use engine::routing::typical_output;
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};
-use ledger::state::QuotaRoom;
+use ledger::state::QuotaHeadroom;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,17 +14,17 @@ use tokio::time::Instant;
 /// The shortest response that is worth a call, in tokens. The last response of a session may be cut short.
 const SESSION_OUTPUT_MIN: u64 = 256;
 
-/// The initial interval at which a waiting request polls the remaining quota. It grows to `LOOK_MAX`.
-const LOOK: Duration = Duration::from_millis(20);
-const LOOK_MAX: Duration = Duration::from_millis(200);
+/// The initial interval at which a waiting request polls the remaining quota. It grows to `POLL_INTERVAL_MAX`.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// The `Retry-After` time for a request that timed out waiting for other reservations, which may be released at any
 /// time.
-const HELD_FOR: Duration = Duration::from_secs(1);
+const CONTENDED_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The limits and session of a request that needs quota.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker<'a> {
+pub(crate) struct QuotaRequester<'a> {
     /// The limits that apply to the request.
     pub(crate) tenants: &'a [TenantLimits],
     /// The name and limits of the request's session.
@@ -33,7 +33,7 @@ pub(crate) struct Asker<'a> {
     pub(crate) can_wait: bool,
 }
 
-impl Asker<'_> {
+impl QuotaRequester<'_> {
     fn limits(&self, scope: Scope) -> Option<&TenantLimits> {
         let of_session = self.session.map_or(&[][..], |(_, tenants)| tenants);
         self.tenants.iter().chain(of_session).find(|limits| limits.scope == scope)
@@ -45,18 +45,18 @@ impl Asker<'_> {
 ///
 /// # Errors
 /// Returns the final rejection if the request cannot be made to fit.
-pub(crate) async fn make_room(
+pub(crate) async fn shrink_or_wait(
     app: &App,
-    asker: Asker<'_>,
+    asker: QuotaRequester<'_>,
     fit: &mut CostEstimate,
-    refusal: Refusal,
+    refusal: Rejection,
     until: Instant,
-) -> Result<(), Refusal> {
-    let (Refusal::Tenant { scope, dimension, .. } | Refusal::Held { scope, dimension, .. }) = refusal else {
+) -> Result<(), Rejection> {
+    let (Rejection::Tenant { scope, dimension, .. } | Rejection::Held { scope, dimension, .. }) = refusal else {
         return Err(refusal);
     };
     let is_session = scope.kind == ScopeKind::Session;
-    let mut pause = LOOK;
+    let mut pause = POLL_INTERVAL;
     let kind = match dimension {
         Dimension::Quota(kind) if kind.unit() != QuotaUnit::Requests => kind,
         // The session is at its concurrency limit, so wait for a request to complete.
@@ -64,42 +64,47 @@ pub(crate) async fn make_room(
         _ => return Err(refusal),
     };
     let Some(limits) = asker.limits(scope) else { return Err(refusal) };
-    let held = Refusal::Held { scope, dimension, retry_after: HELD_FOR };
-    let least = if is_session { SESSION_OUTPUT_MIN } else { typical_output::FIRST };
-    let (mut before, mut has_waited): (Option<QuotaRoom>, bool) = (None, false);
+    let held = Rejection::Held { scope, dimension, retry_after: CONTENDED_RETRY_AFTER };
+    let least = if is_session { SESSION_OUTPUT_MIN } else { typical_output::INITIAL_OUTPUT_TOKENS };
+    let (mut before, mut has_waited): (Option<QuotaHeadroom>, bool) = (None, false);
     loop {
         // If the quota is unknown, this node's copy of the ledger is behind.
-        let room = app.admission.quota_room(limits, kind);
+        let room = app.admission.quota_headroom(limits, kind);
         if let Some(room) = room.filter(|room| before != Some(*room)) {
             before = Some(room);
             if is_session && room.is_stopped {
-                return Err(ended(session(app, asker, scope), "was stopped", ""));
+                return Err(session_ended(owning_session(app, asker, scope), "was stopped", ""));
             }
-            let shortest = if asker.can_wait { fit.output_while_held() } else { fit.beside_thoughts(least) };
+            let shortest = if asker.can_wait { fit.contended_output() } else { fit.cap_with_reasoning(least) };
             // A request that can wait keeps the tool calls that the unspent budget allows.
             let has_fewer_calls =
                 fit.fit_tool_calls(kind, if asker.can_wait { room.unused } else { room.free() }, shortest);
-            let needed = fit.needs(kind, shortest);
+            let needed = fit.quota_needed(kind, shortest);
             if needed > room.unused {
                 // The leader found enough unspent quota, and this node's copy may be older than that decision, e.g. after a change
                 // of leader. Ask the leader again instead of returning a final rejection.
-                if matches!(refusal, Refusal::Held { .. }) {
+                if matches!(refusal, Rejection::Held { .. }) {
                     return wait(until, &mut pause).await.then_some(()).ok_or(held);
                 }
-                app.admission.note_exhausted(scope, kind);
+                app.admission.record_exhausted(scope, kind);
                 return Err(match is_session {
-                    true => spent(session(app, asker, scope), kind),
-                    false => app.admission.spent(scope, kind, room.renewed, Shortfall { left: room.unused, needed }),
+                    true => session_exhausted(owning_session(app, asker, scope), kind),
+                    false => app.admission.quota_rejection(
+                        scope,
+                        kind,
+                        room.renewed,
+                        Shortfall { left: room.unused, needed },
+                    ),
                 });
             }
             let free = room.free();
-            let enough = fit.output_while_held();
-            let output = fit.output_for(kind, free);
+            let enough = fit.contended_output();
+            let output = fit.affordable_output(kind, free);
             if room.held == 0 || output >= enough {
                 // Leave part of the quota for other waiting requests.
                 let is_lower = fit.cap_at(if room.held == 0 { output } else { enough });
                 if is_lower && is_session {
-                    fit.capped_by = Some(name_of(kind));
+                    fit.capped_by = Some(setting_name(kind));
                 }
                 // An unchanged request was already rejected, so wait before retrying. Either this copy of the ledger is
                 // behind or another request came first.
@@ -119,10 +124,10 @@ pub(crate) async fn make_room(
 
 /// Returns the session's remaining budget in nano-USD and its remaining tokens, assuming that the admitted request uses
 /// its expected amount.
-pub(crate) fn left(remaining: [Option<u64>; 2], fit: &CostEstimate) -> [Option<u64>; 2] {
-    let kinds = [QuotaWindow::Total.money(), QuotaWindow::Total.tokens()];
+pub(crate) fn session_remaining(remaining: [Option<u64>; 2], fit: &CostEstimate) -> [Option<u64>; 2] {
+    let kinds = [QuotaWindow::Total.budget(), QuotaWindow::Total.tokens()];
     std::array::from_fn(|place| {
-        let on_top = kinds[place].of(fit.spend).saturating_sub(kinds[place].of(fit.expected()));
+        let on_top = kinds[place].units(fit.spend).saturating_sub(kinds[place].units(fit.expected_spend()));
         remaining[place].map(|left| left.saturating_add(on_top))
     })
 }
@@ -132,28 +137,28 @@ async fn wait(until: Instant, pause: &mut Duration) -> bool {
         return false;
     }
     tokio::time::sleep(*pause).await;
-    *pause = (*pause * 5 / 4).min(LOOK_MAX);
+    *pause = (*pause * 5 / 4).min(POLL_INTERVAL_MAX);
     true
 }
 
 /// Returns the name and ID of the session that owns the limit, which may be a parent of the request's session.
-fn session(app: &App, asker: Asker<'_>, scope: Scope) -> (Arc<str>, String) {
+fn owning_session(app: &App, asker: QuotaRequester<'_>, scope: Scope) -> (Arc<str>, String) {
     let own = || (asker.session.map_or_else(|| "shared".into(), |(name, _)| name.clone()), String::new());
-    app.admission.named_session(scope).unwrap_or_else(own)
+    app.admission.session_name_and_id(scope).unwrap_or_else(own)
 }
 
-fn spent(which: (Arc<str>, String), kind: QuotaKind) -> Refusal {
-    let more = if kind.is_money() { " --budget-usd 5" } else { " --tokens 100000" };
-    ended(which, &format!("has reached its `{}` limit", name_of(kind)), more)
+fn session_exhausted(which: (Arc<str>, String), kind: QuotaKind) -> Rejection {
+    let more = if kind.is_budget() { " --budget-usd 5" } else { " --tokens 100000" };
+    session_ended(which, &format!("has reached its `{}` limit", setting_name(kind)), more)
 }
 
 /// Builds the rejection for an ended session, with its name and the ID needed to extend it.
-fn ended((name, id): (Arc<str>, String), why: &str, more: &str) -> Refusal {
+fn session_ended((name, id): (Arc<str>, String), why: &str, more: &str) -> Rejection {
     let why = format!("{why}. To continue, ask an administrator to run `gateway session extend {id}{more}`.");
-    Refusal::SessionEnded { name, why }
+    Rejection::SessionEnded { name, why }
 }
 
 /// Returns the name of the key setting that defines this session limit.
-fn name_of(kind: QuotaKind) -> &'static str {
-    if kind.is_money() { "session_budget_usd" } else { "session_tokens" }
+fn setting_name(kind: QuotaKind) -> &'static str {
+    if kind.is_budget() { "session_budget_usd" } else { "session_tokens" }
 }

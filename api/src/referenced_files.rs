@@ -1,12 +1,12 @@
 //! Finds files that a request refers to by ID or URL. The provider reads them, so the request's size does not show their cost.
 
-use dialects::json::first_elements;
+use dialects::json::iter_elements;
 use dialects::request_outline::RequestOutline;
 use memchr::memmem;
 use serde_json::Value;
 
 /// The JSON fields that refer to a file that the provider fetches.
-const FILES: [&str; 5] = ["file_id", "file_url", "file_uri", "fileUri", "container_upload"];
+const FILE_FIELDS: [&str; 5] = ["file_id", "file_url", "file_uri", "fileUri", "container_upload"];
 
 /// Returns the name of the first field that refers to a file.
 pub(crate) fn find(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
@@ -16,14 +16,14 @@ pub(crate) fn find(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> 
     // Few requests have these words outside their text, and searching costs less than parsing.
     let has = |word: &str| memmem::find(body, word.as_bytes()).is_some();
     let is_reference = |at: usize| {
-        FILES.iter().chain(&["fileData", "file_data"]).any(|name| body[at + 1..].starts_with(name.as_bytes()))
+        FILE_FIELDS.iter().chain(&["fileData", "file_data"]).any(|name| body[at + 1..].starts_with(name.as_bytes()))
     };
     if !(memmem::find_iter(body, b"\"file").any(is_reference) || has("\"document\"") && has("\"url\"")) {
         return None;
     }
     // Only objects refer to files. Parsing them one by one builds no tree of the whole prompt or its token IDs.
     let in_message = |raw: &str| raw.starts_with('{').then(|| file_by_id(&serde_json::from_str(raw).ok()?)).flatten();
-    asked.prompts(body).find_map(|(_, raw)| in_message(raw).or_else(|| first_elements(raw).find_map(in_message)))
+    asked.prompts(body).find_map(|(_, raw)| in_message(raw).or_else(|| iter_elements(raw).find_map(in_message)))
 }
 
 /// Finds a file that a message part refers to by ID or URL. Tool call arguments are not searched.
@@ -36,7 +36,7 @@ fn file_by_id(value: &Value) -> Option<&'static str> {
     let is_file = matches!(kind, "document" | "image" | "file" | "input_file" | "input_image" | "container_upload");
     let holders = [Some(value), part.get("source"), part.get("file")];
     let mut named =
-        holders.into_iter().flatten().flat_map(|holder| FILES.iter().filter(|name| holder[**name].is_string()));
+        holders.into_iter().flatten().flat_map(|holder| FILE_FIELDS.iter().filter(|name| holder[**name].is_string()));
     if let Some(name) = named.next().filter(|_| is_file) {
         return Some(name);
     }
@@ -66,7 +66,7 @@ mod tests {
             request[prompt] = json!([{}]);
         }
         let body = request.to_string().into_bytes();
-        find(&Wire::head(&Route::of(wire), &body).unwrap(), &body)
+        find(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
     }
 
     #[test]

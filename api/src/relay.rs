@@ -10,24 +10,24 @@ mod stream;
 
 use crate::response_headers::BUFFERING;
 use crate::responses::StoredConversation;
-use crate::settlement::{Call, EndedBy, Ending};
+use crate::settlement::{Call, CallEnding, InterruptSource};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
-pub(crate) use cached::{CacheStep, Keeper};
-use dialects::chat::{Answer as WholeAnswer, AnswerSummary, Event, Stop, Usage};
-use dialects::endpoints::{Gives, Kind};
+pub(crate) use cached::{CacheStep, CacheWriter};
+use dialects::chat::{Event, ModelResponse as WholeAnswer, ResponseSummary, StopReason, Usage};
+use dialects::endpoints::{EndpointKind, OutputKind};
 use dialects::openai::summary;
 use dialects::tokens::Meter;
-use dialects::{Meta, Reader, Turned, Wire, embed, json};
-pub(crate) use endpoints::is_sound;
+use dialects::{Reader, ResponseMeta, Rewrites, Wire, embed, json};
+pub(crate) use endpoints::is_audio;
 use engine::envelope;
 use engine::error::Error;
-use engine::limit_status::Board;
-use engine::off_reactor::pass_off_reactor;
-use engine::screening::{AnswerRules, Findings, LateEnd, OutsideStream, Unscreened};
-use engine::upstream::{Answer, Client, OfCloud, passed_back};
-pub(crate) use first_event::listen;
-pub(crate) use held_call::{HeldCall, Line, OnLine};
+use engine::limit_status::LimitStatus;
+use engine::off_reactor::scan_off_reactor;
+use engine::screening::{DeferredCompletion, ExternalFilterStream, Findings, ResponseRules, ScreeningError};
+use engine::upstream::{Client, CloudResponseMarker, UpstreamResponse, headers_for_client};
+pub(crate) use first_event::read_until_content;
+pub(crate) use held_call::{HeldCall, RealtimeRoute, SocketCallInfo};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
@@ -37,16 +37,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The request details that the relay needs.
-pub(crate) struct Terms {
+pub(crate) struct RelayOptions {
     pub(crate) id: store::usage::RequestId,
     /// The client's API format.
     pub(crate) client: Wire,
     /// The upstream's API format.
     pub(crate) upstream: Wire,
     /// The parts of the request that were expressed differently for the upstream.
-    pub(crate) turned: Turned,
+    pub(crate) turned: Rewrites,
     /// The metadata that a translated response contains in addition to the model's output.
-    pub(crate) meta: Meta,
+    pub(crate) meta: ResponseMeta,
     /// The stored conversation that the response belongs to.
     pub(crate) conversation: Option<Arc<StoredConversation>>,
     /// Whether embeddings are encoded as base64.
@@ -58,27 +58,27 @@ pub(crate) struct Terms {
     /// The time by which the call must complete.
     pub(crate) deadline: Instant,
     /// The source of deadline extensions for a stream, or `None` if the deadline is fixed.
-    pub(crate) lasts: Option<Arc<dyn Board>>,
+    pub(crate) lasts: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
     pub(crate) first: Vec<Bytes>,
     /// The firewall rules for the response.
-    pub(crate) screening: Option<Arc<AnswerRules>>,
+    pub(crate) screening: Option<Arc<ResponseRules>>,
     /// The endpoint type, unless it is chat or embeddings.
-    pub(crate) kind: Option<&'static Kind>,
+    pub(crate) kind: Option<&'static EndpointKind>,
     /// The response cache's action for the request.
     pub(crate) cache: Option<Box<CacheStep>>,
     /// The WebSocket details, if the response arrives on a WebSocket.
-    pub(crate) on_line: Option<Box<OnLine>>,
+    pub(crate) on_line: Option<Box<SocketCallInfo>>,
 }
 
 /// Returns whether a response is a successful event stream.
-pub(crate) fn is_stream(reply: &Answer) -> bool {
-    reply.status().is_success() && is(reply.headers(), b"text/event-stream")
+pub(crate) fn is_stream(reply: &UpstreamResponse) -> bool {
+    reply.status().is_success() && has_media_type(reply.headers(), b"text/event-stream")
 }
 
 /// Returns whether the headers describe an event stream.
-pub(crate) fn is_stream_of(headers: &HeaderMap) -> bool {
-    is(headers, b"text/event-stream")
+pub(crate) fn is_event_stream(headers: &HeaderMap) -> bool {
+    has_media_type(headers, b"text/event-stream")
 }
 
 /// Relays a response whose headers have arrived.
@@ -88,26 +88,26 @@ pub(crate) fn is_stream_of(headers: &HeaderMap) -> bool {
 pub(crate) async fn relay(
     client: &Client,
     mut call: Call,
-    reply: Answer,
-    mut terms: Box<Terms>,
+    reply: UpstreamResponse,
+    mut terms: Box<RelayOptions>,
 ) -> Result<Response<Body>, Error> {
     if !reply.status().is_success() {
-        return Box::pin(refusal(client, call, reply, terms)).await.map(|response| response.map(Body::from));
+        return Box::pin(relay_error(client, call, reply, terms)).await.map(|response| response.map(Body::from));
     }
     if let Some(on) = terms.on_line.take() {
-        return Ok(HeldCall::reply(call, *on, &reply, *terms));
+        return Ok(HeldCall::wrap_in_response(call, *on, &reply, *terms));
     }
     let keeper = match terms.cache.take().map(|step| *step) {
-        Some(CacheStep::Hit { stored, usage, .. }) => return Ok(cached::give(call, stored, *usage)),
-        Some(CacheStep::Miss(keeper)) => Some((keeper, terms.client, call.tell_use())),
+        Some(CacheStep::Hit { stored, usage, .. }) => return Ok(cached::serve_hit(call, stored, *usage)),
+        Some(CacheStep::Miss(keeper)) => Some((keeper, terms.client, call.usage_cell())),
         None => None,
     };
     let (head, body) = reply.into_parts();
     let is_translated = terms.client != terms.upstream || terms.meta.is_array;
-    let is_stream = is(&head.headers, b"text/event-stream");
+    let is_stream = has_media_type(&head.headers, b"text/event-stream");
     let mut response = if is_stream {
         // Image and audio events contain no text to screen.
-        terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.gives != Gives::Text));
+        terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.gives != OutputKind::Text));
         let outside = terms.screening.clone().filter(|rules| rules.outside.is_some());
         let wire = terms.client;
         let id = terms.id;
@@ -118,9 +118,9 @@ pub(crate) async fn relay(
         terms.meta.is_array &= outside.is_none();
         let mut relay = stream::Relay::new(client, call, head.status, body, *terms);
         let body = if let (Some(rules), Some(counts)) = (outside, counts) {
-            let late_end = LateEnd::default();
+            let late_end = DeferredCompletion::default();
             relay.late_end = Some(late_end.clone());
-            Body::new(OutsideStream::new(Body::new(relay), rules, (counts, late_end), (wire, is_array), id))
+            Body::new(ExternalFilterStream::new(Body::new(relay), rules, (counts, late_end), (wire, is_array), id))
         } else {
             Body::new(relay)
         };
@@ -129,16 +129,16 @@ pub(crate) async fn relay(
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         }
         response
-    } else if is_sound(&terms, &head.headers) {
-        Response::new(endpoints::sound(client, call, head.status, body, &terms))
+    } else if is_audio(&terms, &head.headers) {
+        Response::new(endpoints::relay_audio(client, call, head.status, body, &terms))
     } else if let Some(kind) = terms.kind.filter(|kind| !kind.is_like_chat()) {
-        Response::new(Box::pin(endpoints::whole(client, (call, kind), head.status, body, &terms)).await?)
+        Response::new(Box::pin(endpoints::relay_buffered(client, (call, kind), head.status, body, &terms)).await?)
     } else {
-        whole(client, call, head.status, body, terms).await?
+        relay_buffered(client, call, head.status, body, terms).await?
     };
     *response.status_mut() = head.status;
     let rewritten = response.headers_mut().remove(CONTENT_TYPE);
-    *response.headers_mut() = passed_back(&head.headers, is_translated);
+    *response.headers_mut() = headers_for_client(&head.headers, is_translated);
     if let Some(content_type) = rewritten {
         response.headers_mut().insert(CONTENT_TYPE, content_type);
     }
@@ -146,73 +146,74 @@ pub(crate) async fn relay(
         response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
     }
     Ok(match keeper {
-        Some((keeper, wire, used)) => keeper.copy(response, wire, used),
+        Some((keeper, wire, used)) => keeper.tee_response(response, wire, used),
         None => response,
     })
 }
 
-fn is(headers: &HeaderMap, media_type: &[u8]) -> bool {
+fn has_media_type(headers: &HeaderMap, media_type: &[u8]) -> bool {
     let value = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     value.is_some_and(|value| {
         value.len() >= media_type.len() && value[..media_type.len()].eq_ignore_ascii_case(media_type)
     })
 }
 
-async fn whole(
+async fn relay_buffered(
     client: &Client,
     mut call: Call,
     status: StatusCode,
     body: reqwest::Body,
-    terms: Box<Terms>,
+    terms: Box<RelayOptions>,
 ) -> Result<Response<Body>, Error> {
     let bytes = match collect(client, body, terms.deadline, client.first_byte_max).await {
         Ok(bytes) => bytes,
         Err(error) => {
-            call.end(Ending::Unknown { by: EndedBy::of(&error) });
+            call.end(CallEnding::Unknown { by: InterruptSource::from_error(&error) });
             return Err(error);
         }
     };
-    let mut seen = AnswerSummary::new(terms.meter);
+    let mut seen = ResponseSummary::new(terms.meter);
     let wire = terms.upstream;
     let seed = &terms.meta.id;
-    let reader = Reader::new(wire, seed).turning(terms.turned);
-    let events = match read(wire, reader, terms.client == wire, &bytes, &mut seen) {
-        Ok(events) if terms.client == wire || !events.contains(&Event::Stop(Stop::Malformed)) => events,
+    let reader = Reader::new(wire, seed).with_rewrites(terms.turned);
+    let events = match parse_response(wire, reader, terms.client == wire, &bytes, &mut seen) {
+        Ok(events) if terms.client == wire || !events.contains(&Event::Stop(StopReason::Malformed)) => events,
         Ok(_) => {
             let usage = call.usage(&mut seen);
-            call.end(Ending::Cut { http_status: status.as_u16(), usage, by: EndedBy::Upstream });
-            return Err(Error::UpstreamBroken(NO_CALL));
+            call.end(CallEnding::Cut { http_status: status.as_u16(), usage, by: InterruptSource::Upstream });
+            return Err(Error::UpstreamBroken(MALFORMED_TOOL_CALL));
         }
         Err(cause) => {
-            call.end(Ending::Unknown { by: EndedBy::Upstream });
+            call.end(CallEnding::Unknown { by: InterruptSource::Upstream });
             return Err(Error::UpstreamBroken(cause));
         }
     };
-    call.compare(&seen);
+    call.compare_token_counts(&seen);
     let usage = call.usage(&mut seen);
     let written = if terms.client == wire {
         Ok(bytes)
     } else if wire.is_embedding() {
-        embed::answer(terms.client, wire, &bytes, &terms.meta.model, &usage, terms.is_base64).map(Bytes::from)
+        embed::translate_response(terms.client, wire, &bytes, &terms.meta.model, &usage, terms.is_base64)
+            .map(Bytes::from)
     } else {
-        let answer = WholeAnswer { usage: Some(usage.clone()), ..WholeAnswer::of(events) };
-        Ok(Bytes::from(dialects::write_answer(terms.client, &answer, &terms.meta)))
+        let answer = WholeAnswer { usage: Some(usage.clone()), ..WholeAnswer::from_events(events) };
+        Ok(Bytes::from(dialects::write_response(terms.client, &answer, &terms.meta)))
     };
     let screening = terms.screening.filter(|_| !wire.is_embedding());
     let written = match (written, screening) {
-        (Ok(written), Some(rules)) => match Box::pin(screened(&rules, written, &mut call)).await {
+        (Ok(written), Some(rules)) => match Box::pin(screen_response(&rules, written, &mut call)).await {
             Ok(written) => Ok(written),
             Err(blocked) => {
-                call.end(Ending::Cut { http_status: status.as_u16(), usage, by: EndedBy::Upstream });
+                call.end(CallEnding::Cut { http_status: status.as_u16(), usage, by: InterruptSource::Upstream });
                 return Err(blocked);
             }
         },
         (written, _) => written,
     };
-    call.end(Ending::Answered { http_status: status.as_u16(), usage });
+    call.end(CallEnding::Answered { http_status: status.as_u16(), usage });
     let mut written = written.map_err(Error::UpstreamBroken)?;
     if let Some(conversation) = terms.conversation {
-        written = Box::pin(conversation.keep(written.clone(), written)).await;
+        written = Box::pin(conversation.store_response(written.clone(), written)).await;
     }
     let mut response = Response::new(Body::from(written));
     if terms.client != wire {
@@ -222,26 +223,26 @@ async fn whole(
 }
 
 /// Applies the firewall to a response.
-async fn screened(rules: &AnswerRules, answer: Bytes, call: &mut Call) -> Result<Bytes, Error> {
+async fn screen_response(rules: &ResponseRules, answer: Bytes, call: &mut Call) -> Result<Bytes, Error> {
     let Ok(text) = from_utf8(&answer) else { return Ok(answer) };
     let mut findings = Findings::default();
     let outcome = rules.screen(text, &mut findings).await;
     if let Some(of_call) = call.findings() {
         of_call.answer.extend(findings);
-        if let Err(Unscreened::Blocked(blocked)) = &outcome {
-            of_call.blocked(blocked);
+        if let Err(ScreeningError::Blocked(blocked)) = &outcome {
+            of_call.record_block(blocked);
         }
     }
     Ok(outcome?.map_or_else(|| answer.clone(), Bytes::from))
 }
 
 /// Parses a non-streaming response for its usage, and returns its events for translation.
-fn read(
+fn parse_response(
     wire: Wire,
     mut reader: Reader,
     is_passed: bool,
     body: &[u8],
-    seen: &mut AnswerSummary,
+    seen: &mut ResponseSummary,
 ) -> Result<Vec<Event>, &'static str> {
     if wire.is_embedding() {
         seen.usage = embed::usage(body);
@@ -251,8 +252,8 @@ fn read(
         return if summary::read(body, seen) { Ok(Vec::new()) } else { Err("is not a JSON object") };
     }
     let mut events = Vec::new();
-    let outcome = reader.answer(body, &mut events);
-    events.iter().for_each(|event| seen.note(event));
+    let outcome = reader.parse_response(body, &mut events);
+    events.iter().for_each(|event| seen.record(event));
     match outcome {
         // A response that passes through unchanged is left for the client to parse.
         Err("cannot be read") if is_passed && json::is_object(body) => Ok(Vec::new()),
@@ -269,11 +270,11 @@ fn read(
 ///
 /// # Errors
 /// Returns an error if the response is neither a result nor an upstream error.
-pub(crate) async fn refusal(
+pub(crate) async fn relay_error(
     client: &Client,
     call: Call,
-    reply: Answer,
-    terms: Box<Terms>,
+    reply: UpstreamResponse,
+    terms: Box<RelayOptions>,
 ) -> Result<Response<Bytes>, Error> {
     let (head, body) = reply.into_parts();
     let status = head.status;
@@ -281,10 +282,10 @@ pub(crate) async fn refusal(
     let http_status = status.as_u16();
     let ending = match &bytes {
         Ok(_) if terms.kind.is_some_and(|kind| !kind.is_like_chat()) => {
-            Ending::Answered { http_status, usage: Usage::default() }
+            CallEnding::Answered { http_status, usage: Usage::default() }
         }
-        Ok(bytes) => Ending::Answered { http_status, usage: named_usage(bytes, &call, terms.meter) },
-        Err(error) => Ending::Cut { http_status, usage: Usage::default(), by: EndedBy::of(error) },
+        Ok(bytes) => CallEnding::Answered { http_status, usage: usage_from_error(bytes, &call, terms.meter) },
+        Err(error) => CallEnding::Cut { http_status, usage: Usage::default(), by: InterruptSource::from_error(error) },
     };
     call.end(ending);
     if !(status.is_client_error() || status.is_server_error()) {
@@ -298,17 +299,17 @@ pub(crate) async fn refusal(
     }
     let family = terms.client.family();
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
-    let failure = dialects::failure(terms.upstream.family(), http_status, &bytes);
+    let failure = dialects::parse_error(terms.upstream.family(), http_status, &bytes);
     let is_foreign =
-        head.extensions.get::<OfCloud>().is_some() && !dialects::error_body::is_in_envelope(family, &bytes);
-    if is_json && !is_foreign && dialects::error_body::is_understood(&failure, terms.upstream, terms.client) {
+        head.extensions.get::<CloudResponseMarker>().is_some() && !dialects::error_body::is_in_envelope(family, &bytes);
+    if is_json && !is_foreign && dialects::error_body::can_forward(&failure, terms.upstream, terms.client) {
         let mut response = Response::new(bytes);
         *response.status_mut() = status;
-        *response.headers_mut() = passed_back(&head.headers, false);
+        *response.headers_mut() = headers_for_client(&head.headers, false);
         return Ok(response);
     }
     let mut response = envelope::respond_failure(&failure, family, terms.id);
-    let theirs = std::mem::replace(response.headers_mut(), passed_back(&head.headers, true));
+    let theirs = std::mem::replace(response.headers_mut(), headers_for_client(&head.headers, true));
     for (name, value) in &theirs {
         response.headers_mut().entry(name).or_insert_with(|| value.clone());
     }
@@ -317,15 +318,15 @@ pub(crate) async fn refusal(
 
 /// Returns the usage that an upstream error reports. Providers normally bill and report nothing for an error, so
 /// reported usage means that the model ran.
-fn named_usage(bytes: &[u8], call: &Call, meter: Meter) -> Usage {
-    let mut seen = AnswerSummary::new(meter);
+fn usage_from_error(bytes: &[u8], call: &Call, meter: Meter) -> Usage {
+    let mut seen = ResponseSummary::new(meter);
     let is_read = summary::read(bytes, &mut seen);
     if is_read && seen.usage.is_some() { call.usage(&mut seen) } else { Usage::default() }
 }
 
 /// The error for a response that contains a malformed tool call. Only Gemini has a finish reason for this. Other
 /// clients retry after an error and treat anything else as a normal end.
-const NO_CALL: &str = "contains a malformed tool call";
+const MALFORMED_TOOL_CALL: &str = "contains a malformed tool call";
 
 /// Reads a complete body within the size and time limits. A body that arrives in one chunk is not copied.
 pub(crate) async fn collect(
@@ -355,7 +356,7 @@ pub(crate) async fn collect(
         }
     }
     let bytes = if all.is_empty() { first } else { all.freeze() };
-    match pass_off_reactor(&bytes, dialects::shape::is_acceptable_response).await? {
+    match scan_off_reactor(&bytes, dialects::shape::is_acceptable_response).await? {
         true => Ok(bytes),
         false => Err(Error::UpstreamBroken("has too many JSON values")),
     }

@@ -13,15 +13,15 @@ use tokio::time::Timeout;
 /// A stalled or full disk delays a response by at most this long. The report stays queued and is written later.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Next = Option<Result<Frame<Bytes>, axum::Error>>;
-type Write = Pin<Box<Timeout<Receiver<()>>>>;
+type NextFrame = Option<Result<Frame<Bytes>, axum::Error>>;
+type ReportWrite = Pin<Box<Timeout<Receiver<()>>>>;
 
 /// A body that holds back everything after the end of its deal until the report is written.
 pub(crate) struct ReportedBody {
     body: Body,
     /// A function that returns the pending report write once the deal has ended.
     take_write: Box<dyn Fn() -> Option<Receiver<()>> + Send>,
-    held: Option<(Next, Write)>,
+    held: Option<(NextFrame, ReportWrite)>,
 }
 
 impl ReportedBody {
@@ -34,7 +34,7 @@ impl http_body::Body for ReportedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Next> {
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<NextFrame> {
         if self.held.is_none() {
             // Reading the last frame of a stream is what ends its deal.
             let next = ready!(Pin::new(&mut self.body).poll_frame(context));

@@ -7,7 +7,7 @@
 use crate::cost_estimate::CostEstimate;
 use crate::responses::StoredConversation;
 use bytes::Bytes;
-use dialects::chat::Changes;
+use dialects::chat::RequestChanges;
 use dialects::cloud::{ClaudeHeaders, Cloud};
 use dialects::endpoints;
 use dialects::models::Profile;
@@ -17,14 +17,14 @@ use dialects::{UpstreamBody, Wire, embed, responses::reply};
 use engine::attempts::Attempts;
 use engine::body::ParsingCost;
 use engine::error::Error;
-use engine::off_reactor::pass_off_reactor;
+use engine::off_reactor::scan_off_reactor;
 use engine::routing::Target;
 use http::HeaderMap;
 use std::sync::Arc;
 
 /// A request encoded for an upstream.
 #[derive(Clone, Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct EncodedRequest {
     pub(crate) wire: Wire,
     pub(crate) path: String,
     pub(crate) written: UpstreamBody,
@@ -43,7 +43,7 @@ pub(crate) struct EchoedParts {
 
 /// The inputs for encoding a request for its targets.
 #[derive(Clone, Copy)]
-pub(crate) struct Source<'a> {
+pub(crate) struct EncodingInput<'a> {
     pub(crate) asked: &'a Arc<RequestOutline>,
     pub(crate) body: &'a Bytes,
     pub(crate) conversation: Option<&'a Arc<StoredConversation>>,
@@ -57,13 +57,13 @@ pub(crate) struct Source<'a> {
 /// The encoded forms of a large request, ready to be sent once it is admitted.
 #[derive(Debug, Default)]
 pub(crate) struct PreparedRequest {
-    forms: Vec<(Form, Outgoing)>,
+    forms: Vec<(EncodingParams, EncodedRequest)>,
     repeated: Option<EchoedParts>,
 }
 
 /// The parameters that determine how a request is encoded. Targets with equal forms share one encoding.
 #[derive(Clone, Debug, PartialEq)]
-struct Form {
+struct EncodingParams {
     wire: Wire,
     /// The upstream path for the request's endpoint type.
     path_of_kind: Option<String>,
@@ -76,13 +76,14 @@ struct Form {
     cloud: Option<Box<(Cloud, ClaudeHeaders)>>,
 }
 
-impl Form {
-    fn of(source: Source<'_>, target: &Target) -> Result<Self, Error> {
+impl EncodingParams {
+    fn for_target(source: EncodingInput<'_>, target: &Target) -> Result<Self, Error> {
         let asked = source.asked;
-        let model = target.model_named(&source.fit.found.model);
-        let lacks = |kind: &endpoints::Kind| Error::NoSuchKind { model: asked.head.model.clone(), kind: kind.name };
+        let model = target.upstream_model(&source.fit.found.model);
+        let lacks =
+            |kind: &endpoints::EndpointKind| Error::NoSuchKind { model: asked.head.model.clone(), kind: kind.name };
         let path_of_kind =
-            asked.kind.map(|kind| target.path_of(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
+            asked.kind.map(|kind| target.endpoint_path(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
         let wire = asked.kind.map(|kind| kind.wire).or_else(|| target.wire(asked.wire)).ok_or_else(|| {
             Error::invalid(
                 "model",
@@ -102,38 +103,40 @@ impl Form {
             // Provider-run tools are not translated to other APIs.
             tool_cap: source.fit.tool_cap.filter(|_| wire == asked.wire),
             output_field: target.output_field,
-            has_foreign_seals: source.attempts.has_seals_foreign_to(target),
+            has_foreign_seals: source.attempts.has_foreign_signatures(target),
             cloud: target.cloud.as_ref().map(|cloud| Box::new((cloud.api, cloud.claude_headers(source.headers)))),
         })
     }
 
     /// Encodes the request. The client's bytes are reused if both sides use the same API format, and are translated
     /// otherwise.
-    async fn write(&self, source: Source<'_>) -> Result<Outgoing, Error> {
+    async fn encode(&self, source: EncodingInput<'_>) -> Result<EncodedRequest, Error> {
         let form = self.clone();
         let asked = source.asked.clone();
         let body = source.body.clone();
         let pool = source.fit.found.pool.clone();
         let parsing = source.parsing.clone();
-        let written = pass_off_reactor(source.body, move |_| {
-            let Form { wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, .. } = form;
-            let changes = Changes { model, output_max, output_field, profile, caching: pool.caching() };
+        let written = scan_off_reactor(source.body, move |_| {
+            let EncodingParams {
+                wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, ..
+            } = form;
+            let changes = RequestChanges { model, output_max, output_field, profile, caching: pool.caching_policy() };
             if let Some(kind) = asked.kind {
-                return Ok(endpoints::outgoing(kind, &asked, &body, changes));
+                return Ok(endpoints::build_upstream_body(kind, &asked, &body, changes));
             }
-            let write = || dialects::outgoing(&asked, &body, wire, changes);
+            let write = || dialects::build_upstream_body(&asked, &body, wire, changes);
             let mut written = if wire == asked.wire { write() } else { parsing.during_translation(&body, write) }?;
-            if let Some((capped, field)) = form.tool_cap.and_then(|cap| cap.apply(wire, &written.body.joined())) {
-                written.body = dialects::shared(&body, capped.into());
+            if let Some((capped, field)) = form.tool_cap.and_then(|cap| cap.apply(wire, &written.body.to_bytes())) {
+                written.body = dialects::share_memory(&body, capped.into());
                 written.changed.push(field);
             }
-            if has_foreign_seals && let Some(without) = dialects::without_seals(wire, &written.body.joined()) {
-                written.body = dialects::shared(&body, without.into());
+            if has_foreign_seals && let Some(without) = dialects::strip_signatures(wire, &written.body.to_bytes()) {
+                written.body = dialects::share_memory(&body, without.into());
             }
             if let Some((cloud, said)) = cloud.as_deref()
-                && let Some(fitted) = cloud.fitted(wire, model, &written.body.joined(), said)?
+                && let Some(fitted) = cloud.adapt_request(wire, model, &written.body.to_bytes(), said)?
             {
-                written.body = dialects::shared(&body, fitted.into());
+                written.body = dialects::share_memory(&body, fitted.into());
             }
             Ok::<_, dialects::Error>(written)
         });
@@ -141,7 +144,7 @@ impl Form {
         source.parsing.count_written(source.body, &mut written.body);
         let Self { wire, ref model, profile, .. } = *self;
         let is_stream = source.asked.head.stream;
-        Ok(Outgoing {
+        Ok(EncodedRequest {
             wire,
             path: match (&self.path_of_kind, self.cloud.as_deref()) {
                 (Some(path), _) => path.clone(),
@@ -159,7 +162,7 @@ impl PreparedRequest {
     ///
     /// # Errors
     /// Returns an error if `target` cannot accept the request.
-    pub(crate) async fn write(&mut self, source: Source<'_>, target: &Target) -> Result<(), Error> {
+    pub(crate) async fn encode(&mut self, source: EncodingInput<'_>, target: &Target) -> Result<(), Error> {
         self.add(source, target).await?;
         if target.own_pool.is_some() {
             for other in &source.fit.found.pool.targets {
@@ -170,18 +173,19 @@ impl PreparedRequest {
         let wire = source.asked.wire;
         let conversation = source.conversation.cloned();
         if self.repeated.is_none() && (conversation.is_some() || wire == Wire::Embeddings) {
-            self.repeated =
-                Some(pass_off_reactor(source.body, move |body| repeated(wire, conversation.as_deref(), body)).await?);
+            self.repeated = Some(
+                scan_off_reactor(source.body, move |body| echoed_parts(wire, conversation.as_deref(), body)).await?,
+            );
         }
         Ok(())
     }
 
-    async fn add(&mut self, source: Source<'_>, target: &Target) -> Result<(), Error> {
-        let form = Form::of(source, target)?;
+    async fn add(&mut self, source: EncodingInput<'_>, target: &Target) -> Result<(), Error> {
+        let form = EncodingParams::for_target(source, target)?;
         if !self.forms.iter().any(|(known, _)| *known == form) {
             // Forms with a different cap will never be sent.
             self.forms.retain(|(known, _)| known.output_max == form.output_max && known.tool_cap == form.tool_cap);
-            let outgoing = form.write(source).await?;
+            let outgoing = form.encode(source).await?;
             self.forms.push((form, outgoing));
         }
         Ok(())
@@ -191,24 +195,25 @@ impl PreparedRequest {
     ///
     /// # Errors
     /// Returns an error if the target cannot accept the request.
-    pub(crate) async fn outgoing(&self, source: Source<'_>, target: &Target) -> Result<Outgoing, Error> {
-        let form = Form::of(source, target)?;
+    pub(crate) async fn encode_for(&self, source: EncodingInput<'_>, target: &Target) -> Result<EncodedRequest, Error> {
+        let form = EncodingParams::for_target(source, target)?;
         match self.forms.iter().find(|(known, _)| *known == form) {
             Some((_, outgoing)) => Ok(outgoing.clone()),
-            None => form.write(source).await,
+            None => form.encode(source).await,
         }
     }
 
-    pub(crate) fn repeated(&self, source: Source<'_>) -> EchoedParts {
-        let now = || repeated(source.asked.wire, source.conversation.map(|conversation| &**conversation), source.body);
+    pub(crate) fn echoed_parts(&self, source: EncodingInput<'_>) -> EchoedParts {
+        let now =
+            || echoed_parts(source.asked.wire, source.conversation.map(|conversation| &**conversation), source.body);
         self.repeated.clone().unwrap_or_else(now)
     }
 }
 
-fn repeated(wire: Wire, conversation: Option<&StoredConversation>, body: &[u8]) -> EchoedParts {
+fn echoed_parts(wire: Wire, conversation: Option<&StoredConversation>, body: &[u8]) -> EchoedParts {
     EchoedParts {
-        tools: conversation.map_or_else(Default::default, |_| reply::tools(body)),
-        echo: conversation.map_or_else(Vec::new, |conversation| conversation.echo(body)),
+        tools: conversation.map_or_else(Default::default, |_| reply::tool_names(body)),
+        echo: conversation.map_or_else(Vec::new, |conversation| conversation.echoed_fields(body)),
         is_base64: wire == Wire::Embeddings && embed::wants_base64(body),
     }
 }

@@ -8,7 +8,7 @@ mod firewall;
 mod tags;
 mod tool_loops;
 
-pub(crate) use firewall::{screen_for, screened};
+pub(crate) use firewall::{screen_for, screen_request};
 pub(crate) use tags::tag;
 
 use bytes::Bytes;
@@ -28,7 +28,7 @@ pub(crate) async fn check(
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Result<(), Error> {
-    tags::look(context)?;
-    tool_loops::look(app, asked, body, context).await?;
+    tags::validate(context)?;
+    tool_loops::check_request(app, asked, body, context).await?;
     Ok(())
 }

@@ -8,7 +8,7 @@ use engine::envelope;
 use engine::error::Error;
 use engine::marketplace::Deal;
 use engine::request_context::RequestContext;
-use engine::traces::{RequestTrace, Said};
+use engine::traces::{AttributeValue, RequestTrace};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 use serde::Serialize;
@@ -24,65 +24,68 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
     let mut response = outcome.unwrap_or_else(|error| {
         log(context, &error);
         if !context.is_probe {
-            app.refused.note(context, &error);
+            app.refused.record(context, &error);
             if app.writes_decisions(base::clock::boot_us()) {
-                app.decisions.refused(context, &error);
+                app.decisions.record_error(context, &error);
             }
         }
         let subject = context.subject(&app.admission, &error);
-        let spent = context.is_codex.then(|| envelope::spent_for_codex(&error, &subject, context.arrival.id)).flatten();
-        spent.unwrap_or_else(|| envelope::respond_about(&error, &subject, context.family, context.arrival.id))
+        let spent =
+            context.is_codex.then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id)).flatten();
+        spent.unwrap_or_else(|| envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id))
     });
     if let Some(deal) = &context.deal {
         response = response.map(|body| Body::new(ReportedBody::new(body, deal.clone())));
     }
     if let Some(trace) = &context.trace {
-        note(trace, context, &response);
-        response = trace.answered(response);
+        record_span(trace, context, &response);
+        response = trace.capture_response(response);
     }
     let overhead_us = context.overhead_us();
-    app.metrics.overhead_us(overhead_us);
+    app.metrics.record_overhead(overhead_us);
     let headers = response.headers_mut();
     headers.reserve(20);
-    stamp_for(headers, app, context.arrival.id, context.family);
-    ours(headers, context, overhead_us);
+    add_common_for(headers, app, context.arrival.id, context.family);
+    add_gateway_headers(headers, context, overhead_us);
     let keys = context.caller.as_ref().and_then(|caller| caller.degraded);
-    let scheduling = context.pool.as_deref().and_then(|pool| app.board.degraded(pool));
+    let scheduling = context.pool.as_deref().and_then(|pool| app.board.degraded_mode_name(pool));
     if let Some(mode) = scheduling.or(keys) {
-        headers.insert(const { named("x-tokligence-degraded") }, HeaderValue::from_static(mode));
+        headers.insert(const { header_name("x-tokligence-degraded") }, HeaderValue::from_static(mode));
     }
-    rates(headers, app, context);
+    add_rate_headers(headers, app, context);
     response
 }
 
 /// Records the attributes of the request's trace span.
-fn note(trace: &RequestTrace, context: &RequestContext, response: &Response<Body>) {
+fn record_span(trace: &RequestTrace, context: &RequestContext, response: &Response<Body>) {
     let status = response.status().as_u16();
     let mut attributes = vec![
-        ("http.response.status_code", Said::Number(status.into())),
-        ("tokligence.request_id", Said::Request(context.arrival.id)),
+        ("http.response.status_code", AttributeValue::Number(status.into())),
+        ("tokligence.request_id", AttributeValue::Request(context.arrival.id)),
     ];
-    attributes.extend(context.pool.clone().map(|pool| ("gen_ai.request.model", Said::Text(pool))));
-    attributes.extend(context.caller.as_ref().map(|caller| ("tokligence.key", Said::Text(caller.key_name.clone()))));
+    attributes.extend(context.pool.clone().map(|pool| ("gen_ai.request.model", AttributeValue::Text(pool))));
+    attributes.extend(
+        context.caller.as_ref().map(|caller| ("tokligence.key", AttributeValue::Text(caller.key_name.clone()))),
+    );
     let id_at_provider = context.id_at_provider.as_ref().and_then(|id| id.to_str().ok());
-    attributes.extend(id_at_provider.map(|id| ("tokligence.provider_request_id", Said::Text(id.into()))));
-    trace.note(("request", context.pool.clone()), attributes, status >= 500);
+    attributes.extend(id_at_provider.map(|id| ("tokligence.provider_request_id", AttributeValue::Text(id.into()))));
+    trace.annotate(("request", context.pool.clone()), attributes, status >= 500);
 }
 
 /// The header that tells nginx not to buffer a stream (nginx.org, `proxy_buffering`).
-pub(crate) const BUFFERING: HeaderName = named("x-accel-buffering");
+pub(crate) const BUFFERING: HeaderName = header_name("x-accel-buffering");
 
 /// Adds the headers that every response carries on every route.
-pub(crate) fn stamp(headers: &mut HeaderMap, app: &App, id: RequestId) {
-    let id = value(id);
-    headers.insert(const { named("x-request-id") }, id.clone());
-    headers.insert(const { named("x-tokligence-request-id") }, id);
-    headers.insert(const { named("x-tokligence-node") }, app.node.clone());
+pub(crate) fn add_common(headers: &mut HeaderMap, app: &App, id: RequestId) {
+    let id = display_value(id);
+    headers.insert(const { header_name("x-request-id") }, id.clone());
+    headers.insert(const { header_name("x-tokligence-request-id") }, id);
+    headers.insert(const { header_name("x-tokligence-node") }, app.node.clone());
 }
 
 /// Adds the common headers, and the request ID header that clients of the API format expect.
-pub(crate) fn stamp_for(headers: &mut HeaderMap, app: &App, id: RequestId, family: Family) {
-    stamp(headers, app, id);
+pub(crate) fn add_common_for(headers: &mut HeaderMap, app: &App, id: RequestId, family: Family) {
+    add_common(headers, app, id);
     if let Some(name) = family.vendor().request_id {
         let id = headers["x-request-id"].clone();
         headers.insert(name, id);
@@ -90,18 +93,18 @@ pub(crate) fn stamp_for(headers: &mut HeaderMap, app: &App, id: RequestId, famil
 }
 
 /// Creates a header name at compile time.
-const fn named(name: &'static str) -> HeaderName {
+const fn header_name(name: &'static str) -> HeaderName {
     HeaderName::from_static(name)
 }
 
 /// Formats a number as a header value.
-fn number(said: u64) -> HeaderValue {
+fn number_value(said: u64) -> HeaderValue {
     HeaderValue::from_str(itoa::Buffer::new().format(said)).expect("digits are plain ASCII")
 }
 
 /// Formats a short ASCII value, such as an ID or a time, as a header value. It uses a stack buffer because a response
 /// has many headers.
-fn value(said: impl Display) -> HeaderValue {
+fn display_value(said: impl Display) -> HeaderValue {
     let mut text = [0; 64];
     let mut rest = &mut text[..];
     write!(rest, "{said}").expect("what a header says is short");
@@ -135,51 +138,51 @@ fn log(context: &RequestContext, error: &Error) {
     }
 }
 
-fn ours(headers: &mut HeaderMap, context: &RequestContext, overhead_us: u64) {
+fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhead_us: u64) {
     if let Some(caller) = &context.caller {
         let tier = HeaderValue::from_static(Tier::as_str(caller.tier));
-        headers.insert(const { named("x-tokligence-tier") }, tier);
+        headers.insert(const { header_name("x-tokligence-tier") }, tier);
     }
     if let Some(provider) = context.provider.as_deref().and_then(|name| HeaderValue::try_from(name).ok()) {
-        headers.insert(const { named("x-tokligence-provider") }, provider);
+        headers.insert(const { header_name("x-tokligence-provider") }, provider);
     }
     if let Some(id) = &context.id_at_provider {
-        headers.insert(const { named("x-tokligence-provider-request-id") }, id.clone());
+        headers.insert(const { header_name("x-tokligence-provider-request-id") }, id.clone());
     }
     let left_out = context.without_counterpart.iter().map(String::as_str);
     let left_out: Vec<&str> = left_out.chain(context.left_out.iter().map(AsRef::as_ref)).collect();
     if !left_out.is_empty()
         && let Ok(names) = HeaderValue::try_from(left_out.join(", "))
     {
-        headers.insert(const { named("x-tokligence-left-out") }, names);
+        headers.insert(const { header_name("x-tokligence-left-out") }, names);
     }
     if !context.changed.is_empty()
         && let Ok(names) = HeaderValue::try_from(context.changed.join(", "))
     {
-        headers.insert(const { named("x-tokligence-changed") }, names);
+        headers.insert(const { header_name("x-tokligence-changed") }, names);
     }
     if let Some(outcome) = context.cache {
-        headers.insert(const { named("x-tokligence-cache") }, HeaderValue::from_static(outcome));
+        headers.insert(const { header_name("x-tokligence-cache") }, HeaderValue::from_static(outcome));
     }
     if let Some(limit) = context.capped_by {
-        headers.insert(const { named("x-tokligence-output-capped-by") }, HeaderValue::from_static(limit));
+        headers.insert(const { header_name("x-tokligence-output-capped-by") }, HeaderValue::from_static(limit));
     }
     if let Some(nano_usd) = context.deal.as_ref().and_then(Deal::commission) {
-        headers.insert(const { named("x-tokligence-commission") }, value(Dollars(nano_usd)));
+        headers.insert(const { header_name("x-tokligence-commission") }, display_value(Dollars(nano_usd)));
     }
-    let mut put = |name, said: Option<u64>| said.map(|said| headers.insert(name, number(said)));
+    let mut put = |name, said: Option<u64>| said.map(|said| headers.insert(name, number_value(said)));
     let wait = if context.was_queued { wait_ms(context.wait) } else { 0 };
-    put(const { named("x-tokligence-queue-wait-ms") }, Some(wait));
-    put(const { named("x-tokligence-queue-position") }, context.queue_position.map(u64::from));
-    put(const { named("x-tokligence-scheduled-timestamp") }, context.scheduled_wall_us.map(|at| at / 1_000));
-    put(const { named("x-tokligence-quota-remaining") }, context.quota_remaining);
-    put(const { named("x-tokligence-budget-remaining-nano-usd") }, context.budget_remaining);
+    put(const { header_name("x-tokligence-queue-wait-ms") }, Some(wait));
+    put(const { header_name("x-tokligence-queue-position") }, context.queue_position.map(u64::from));
+    put(const { header_name("x-tokligence-scheduled-timestamp") }, context.scheduled_wall_us.map(|at| at / 1_000));
+    put(const { header_name("x-tokligence-quota-remaining") }, context.quota_remaining);
+    put(const { header_name("x-tokligence-budget-remaining-nano-usd") }, context.budget_remaining);
     if let Some([money, tokens]) = context.session {
-        put(const { named("x-tokligence-session-remaining-nano-usd") }, money);
-        put(const { named("x-tokligence-session-remaining-tokens") }, tokens);
+        put(const { header_name("x-tokligence-session-remaining-nano-usd") }, money);
+        put(const { header_name("x-tokligence-session-remaining-tokens") }, tokens);
     }
-    put(const { named("x-tokligence-tool-loop") }, context.tool_loop.map(u64::from));
-    put(const { named("x-tokligence-overhead-us") }, Some(overhead_us));
+    put(const { header_name("x-tokligence-tool-loop") }, context.tool_loop.map(u64::from));
+    put(const { header_name("x-tokligence-overhead-us") }, Some(overhead_us));
 }
 
 /// Returns the wait in milliseconds, rounded up so that any wait is at least 1 ms.
@@ -188,36 +191,43 @@ fn wait_ms(wait: Duration) -> u64 {
 }
 
 /// The header names for one rate limit: the limit, the remaining amount and the reset time.
-type OfRate = [HeaderName; 3];
+type RateHeaderNames = [HeaderName; 3];
 
 /// The header names for the request and token rate limits in each API format.
-static RATES: LazyLock<[[OfRate; 2]; Family::ALL.len()]> =
-    LazyLock::new(|| Family::ALL.map(|family| family.vendor().limits.map(|rate| rate.map(named))));
+static RATE_HEADERS: LazyLock<[[RateHeaderNames; 2]; Family::ALL.len()]> =
+    LazyLock::new(|| Family::ALL.map(|family| family.vendor().limits.map(|rate| rate.map(header_name))));
 
-fn rates(headers: &mut HeaderMap, app: &App, context: &RequestContext) {
+fn add_rate_headers(headers: &mut HeaderMap, app: &App, context: &RequestContext) {
     let (Some(pool), Some(caller)) = (&context.pool, &context.caller) else { return };
     let rates = app.board.rates(pool, &caller.tenants);
-    let names = &RATES[context.family as usize];
+    let names = &RATE_HEADERS[context.family as usize];
     let is_moment = context.family.vendor().resets_at_moments;
     for (rate, [limit, remaining, reset]) in [rates.requests, rates.tokens].into_iter().zip(names) {
         let Some(rate) = rate else { continue };
-        headers.insert(limit, number(rate.limit));
-        headers.insert(remaining, number(rate.remaining));
-        headers.insert(reset, if is_moment { value(instant(rate.reset)) } else { value(Span(rate.reset)) });
+        headers.insert(limit, number_value(rate.limit));
+        headers.insert(remaining, number_value(rate.remaining));
+        headers.insert(
+            reset,
+            if is_moment {
+                display_value(timestamp_after(rate.reset))
+            } else {
+                display_value(OpenAiDuration(rate.reset))
+            },
+        );
     }
 }
 
 /// Returns the time `span` from now. It is displayed in RFC 3339 format, as Anthropic does.
-fn instant(span: Duration) -> jiff::Timestamp {
+fn timestamp_after(span: Duration) -> jiff::Timestamp {
     let wall_us = base::clock::wall_us().saturating_add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
     let seconds = i64::try_from(wall_us.div_ceil(1_000_000)).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX)
 }
 
 /// A duration that is displayed in OpenAI's format: `12ms`, `1s`, `6m0s`, `1h0m5s`.
-struct Span(Duration);
+struct OpenAiDuration(Duration);
 
-impl Display for Span {
+impl Display for OpenAiDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let millis = u64::try_from(self.0.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
         if millis < 1_000 {
@@ -250,7 +260,7 @@ mod tests {
         for (millis, expected) in
             [(0, "0ms"), (12, "12ms"), (1_000, "1s"), (1_001, "2s"), (360_000, "6m0s"), (3_605_000, "1h0m5s")]
         {
-            assert_eq!(Span(Duration::from_millis(millis)).to_string(), expected);
+            assert_eq!(OpenAiDuration(Duration::from_millis(millis)).to_string(), expected);
         }
     }
 

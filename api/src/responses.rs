@@ -28,7 +28,7 @@ use store::conversations::{DEPTH_MAX, StoredResponse};
 use store::identity::{Caller, RouteGroup};
 
 /// The default number of items per page. `PAGE_MAX` is the maximum. Source: OpenAI's API reference, "List input items".
-const PAGE: usize = 20;
+const DEFAULT_PAGE_SIZE: usize = 20;
 const PAGE_MAX: usize = 100;
 
 /// The conversation that a request belongs to.
@@ -68,19 +68,19 @@ pub(crate) async fn load_conversation(
     parsing: &mut ParsingMemory,
 ) -> Result<(Bytes, Option<Arc<StoredConversation>>), Error> {
     match wire {
-        Wire::Responses => Box::pin(continuing(app, caller, context, body, parsing)).await,
+        Wire::Responses => Box::pin(resolve_conversation(app, caller, context, body, parsing)).await,
         _ => Ok((body, None)),
     }
 }
 
-async fn continuing(
+async fn resolve_conversation(
     app: &App,
     caller: &Caller,
     context: &RequestContext,
     body: Bytes,
     parsing: &mut ParsingMemory,
 ) -> Result<(Bytes, Option<Arc<StoredConversation>>), Error> {
-    let wishes = off_reactor(&body, responses::wishes).await??;
+    let wishes = off_reactor(&body, responses::parse_state_options).await??;
     let config = &app.responses_config;
     // Do not promise to store a response if storing is known to fail.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
@@ -88,9 +88,9 @@ async fn continuing(
     let store = OwnResponses::new(&app.responses, caller);
     let (whole, before) = match &wishes.previous {
         None => (body.clone(), Vec::new()),
-        Some(id) => continued(app, &store, id, &body, is_kept).await?,
+        Some(id) => prepend_history(app, &store, id, &body, is_kept).await?,
     };
-    let whole = with_items(app, &store, whole).await?;
+    let whole = resolve_item_references(app, &store, whole).await?;
     if whole.as_ptr() != body.as_ptr() {
         // The limits apply to the whole conversation. The first reservation is released before the second is made.
         *parsing = ParsingMemory::default();
@@ -108,7 +108,7 @@ async fn continuing(
 }
 
 /// Returns the request with all earlier turns prepended, and the IDs of the earlier responses.
-async fn continued(
+async fn prepend_history(
     app: &App,
     store: &OwnResponses,
     id: &str,
@@ -129,7 +129,7 @@ async fn continued(
     let ids = earlier.iter().map(|kept| kept.id.clone()).collect();
     let written = off_reactor(body, move |body| {
         let before: Vec<String> = earlier.iter().flat_map(StoredResponse::items).collect();
-        items::continued(body, &before)
+        items::prepend_history(body, &before)
     });
     let written = written.await??;
     // The body size limit applies to the whole conversation, even if it was sent in parts.
@@ -141,17 +141,17 @@ async fn continued(
             base::format::count(app.bodies.bytes_max as u64)
         )));
     }
-    Ok((app.bodies.memory.own(store.key_id, written.into())?, ids))
+    Ok((app.bodies.memory.track_body(store.key_id, written.into())?, ids))
 }
 
 /// Replaces item references, which Vercel's SDK sends, with the items from stored responses.
-async fn with_items(app: &App, store: &OwnResponses, body: Bytes) -> Result<Bytes, Error> {
+async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -> Result<Bytes, Error> {
     if memchr::memmem::find(&body, b"item_reference").is_none() {
         return Ok(body);
     }
     let bytes_max = app.bodies.bytes_max;
     let wanted: BTreeSet<String> = off_reactor(&body, items::references).await?.into_iter().collect();
-    let responses: BTreeSet<String> = wanted.iter().filter_map(|id| items::response_of(id)).collect();
+    let responses: BTreeSet<String> = wanted.iter().filter_map(|id| items::response_id(id)).collect();
     if responses.len() > DEPTH_MAX {
         let message = format!("The request refers to items of more than {DEPTH_MAX} responses. Refer to fewer items.");
         return Err(Error::invalid("input", message));
@@ -159,7 +159,7 @@ async fn with_items(app: &App, store: &OwnResponses, body: Bytes) -> Result<Byte
     let mut known = BTreeMap::new();
     let mut known_bytes = 0;
     for response in responses {
-        let kept = store.one(&response).await.map_err(|cause| unavailable(&cause))?;
+        let kept = store.get(&response).await.map_err(|cause| unavailable(&cause))?;
         for item in kept.iter().flat_map(StoredResponse::items).filter(|item| !item.contains("item_reference")) {
             let Some(id) = items::id(&item).filter(|id| wanted.contains(id)) else { continue };
             known_bytes += item.len();
@@ -172,8 +172,8 @@ async fn with_items(app: &App, store: &OwnResponses, body: Bytes) -> Result<Byte
     if known.is_empty() {
         return Ok(body);
     }
-    let resolved = off_reactor(&body, move |body| items::resolved(body, &known, bytes_max)).await??;
-    app.bodies.memory.own(store.key_id, resolved.into())
+    let resolved = off_reactor(&body, move |body| items::resolve_references(body, &known, bytes_max)).await??;
+    app.bodies.memory.track_body(store.key_id, resolved.into())
 }
 
 fn unavailable(cause: &sqlx::Error) -> Error {
@@ -184,41 +184,41 @@ fn unavailable(cause: &sqlx::Error) -> Error {
 impl StoredConversation {
     /// Stores a response and returns `last`, the final bytes for the client, which contain the response. If storing
     /// fails, the returned bytes have `store` set to false.
-    pub(crate) async fn keep(self: Arc<Self>, answer: Bytes, last: Bytes) -> Bytes {
+    pub(crate) async fn store_response(self: Arc<Self>, answer: Bytes, last: Bytes) -> Bytes {
         let is_kept = match &self.writer {
-            Some(writer) => writer.keep(self.previous.as_deref(), &answer).await,
+            Some(writer) => writer.save(self.previous.as_deref(), &answer).await,
             None => false,
         };
-        if is_kept { last } else { store_flag::without_promise(&answer, last) }
+        if is_kept { last } else { store_flag::clear_store_flag(&answer, last) }
     }
 
     /// Returns the request fields that the response repeats.
-    pub(crate) fn echo(&self, body: &[u8]) -> Vec<(&'static str, String)> {
-        responses::reply::echo(body, self.previous.as_deref(), self.keeps())
+    pub(crate) fn echoed_fields(&self, body: &[u8]) -> Vec<(&'static str, String)> {
+        responses::reply::echoed_fields(body, self.previous.as_deref(), self.should_store())
     }
 
     /// Returns whether the response is to be stored.
-    pub(crate) fn keeps(&self) -> bool {
+    pub(crate) fn should_store(&self) -> bool {
         self.writer.is_some()
     }
 }
 
 impl ConversationWriter {
     /// Converts a response to its stored form. Returns `None` if it is not a valid response.
-    fn kept(&self, previous: Option<&str>, response: &[u8]) -> Option<StoredResponse> {
-        let input = items::joined(&items::of_request(&self.body, &self.seed).ok()?);
+    fn to_stored(&self, previous: Option<&str>, response: &[u8]) -> Option<StoredResponse> {
+        let input = items::join(&items::from_request(&self.body, &self.seed).ok()?);
         let response = String::from_utf8_lossy(response).into_owned();
         Some(StoredResponse { id: items::id(&response)?, previous: previous.map(str::to_owned), input, response })
     }
 
     /// Stores a response and returns whether that succeeded. Storage failures are logged.
-    async fn keep(&self, previous: Option<&str>, response: &[u8]) -> bool {
-        let Some(mut kept) = self.kept(previous, response) else { return false };
+    async fn save(&self, previous: Option<&str>, response: &[u8]) -> bool {
+        let Some(mut kept) = self.to_stored(previous, response) else { return false };
         if kept.input.len() + kept.response.len() > self.bytes_max {
             tracing::warn!(id = %kept.id, "did not store a response because it is larger than responses.max_bytes");
             return false;
         }
-        match self.store.keep(&mut kept, &self.before, self.total_max).await {
+        match self.store.save(&mut kept, &self.before, self.total_max).await {
             Ok(true) => true,
             Ok(false) => {
                 tracing::warn!(id = %kept.id, "did not store a response because responses.max_total_mb has been reached");
@@ -244,7 +244,7 @@ pub(crate) enum ResponseQuery {
 ///
 /// # Errors
 /// Returns [`Error::UnknownResponse`] if the caller has no such response.
-pub(crate) async fn kept(
+pub(crate) async fn handle_stored(
     app: &App,
     asked: ResponseQuery,
     id: &str,
@@ -252,7 +252,8 @@ pub(crate) async fn kept(
     uri: &Uri,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let caller = credential::caller(&app.identity, headers, uri, RouteGroup::Chat, context.arrival.client).await?;
+    let caller =
+        credential::authenticate(&app.identity, headers, uri, RouteGroup::Chat, context.arrival.client).await?;
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownResponse { id: id.to_owned() };
     let store = OwnResponses::without_body(&app.responses, &caller);
@@ -264,11 +265,11 @@ pub(crate) async fn kept(
             }
             Ok(json_response(StatusCode::OK, &json!({"id": id, "object": "response", "deleted": true})))
         }
-        ResponseQuery::Response if value_of(uri, "stream") == Some("true") => {
+        ResponseQuery::Response if query_param(uri, "stream") == Some("true") => {
             Err(Error::invalid("stream", "Stored responses cannot be streamed. Remove the `stream` parameter."))
         }
         ResponseQuery::Response => {
-            let kept = store.one(id).await.map_err(|cause| unavailable(&cause))?;
+            let kept = store.get(id).await.map_err(|cause| unavailable(&cause))?;
             Ok(json_text(kept.ok_or_else(unknown)?.response))
         }
         ResponseQuery::Items => {
@@ -282,12 +283,13 @@ pub(crate) async fn kept(
 }
 
 fn page(uri: &Uri, mut all: Vec<String>) -> Result<Response<Body>, Error> {
-    if value_of(uri, "order") != Some("asc") {
+    if query_param(uri, "order") != Some("asc") {
         all.reverse();
     }
-    let limit = value_of(uri, "limit").map_or(Ok(PAGE), str::parse).ok().filter(|n| (1..=PAGE_MAX).contains(n));
+    let limit =
+        query_param(uri, "limit").map_or(Ok(DEFAULT_PAGE_SIZE), str::parse).ok().filter(|n| (1..=PAGE_MAX).contains(n));
     let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be between 1 and {PAGE_MAX}.")))?;
-    if let Some(after) = value_of(uri, "after") {
+    if let Some(after) = query_param(uri, "after") {
         let at = all.iter().position(|item| items::id(item).as_deref() == Some(after));
         let at = at.ok_or_else(|| {
             Error::invalid(
@@ -302,13 +304,13 @@ fn page(uri: &Uri, mut all: Vec<String>) -> Result<Response<Body>, Error> {
     let id = |item: Option<&String>| json!(item.and_then(|item| items::id(item)));
     let first = id(all.first());
     let last = id(all.last());
-    let data = items::joined(&all);
+    let data = items::join(&all);
     Ok(json_text(format!(
         r#"{{"object":"list","data":{data},"first_id":{first},"last_id":{last},"has_more":{has_more}}}"#
     )))
 }
 
-fn value_of<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
+fn query_param<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
     base::query::get_raw(uri.query()?, name)
 }
 

@@ -3,14 +3,14 @@
 //! The layers run in this order: recording the arrival (ID and time), converting panics to status 500, routing, and
 //! adding response headers from the request context.
 
-use crate::inference::{context, infer};
+use crate::inference::{infer, new_context};
 use crate::{cors, count_tokens, health, models, response_headers, responses, scaler, sockets};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::routing::{MethodRouter, get, post, post_service};
-use dialects::endpoints::{KINDS, REALTIME, Sent};
+use dialects::endpoints::{KINDS, REALTIME, RequestEncoding};
 use dialects::{Family, Route, Wire};
 use engine::app::App;
 use engine::envelope;
@@ -24,7 +24,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tower::Service;
 
-type Shared = State<Arc<App>>;
+type AppState = State<Arc<App>>;
 
 /// Builds the route table. Admin routes are merged into it on listeners that serve them.
 pub fn router(app: Arc<App>) -> Router {
@@ -37,66 +37,76 @@ pub fn router(app: Arc<App>) -> Router {
         table = anthropic_routes(table, &app, base);
     }
     for base in ["/anthropic/v1", "/anthropic", "/anthropic/v1/v1", "/v1beta/openai"] {
-        table = table.route(&at(base, "/models"), get(list_models)).route(&at(base, "/models/{*id}"), get(one_model));
+        table = table
+            .route(&join_path(base, "/models"), get(list_models))
+            .route(&join_path(base, "/models/{*id}"), get(get_model));
     }
     for base in ["/v1", "", "/v1/v1", "/v1beta", "/v1beta/v1beta"] {
         table = table
-            .route(&at(base, "/models"), get(list_models))
-            .route(&at(base, "/models/{*id}"), get(one_model).post(gemini));
+            .route(&join_path(base, "/models"), get(list_models))
+            .route(&join_path(base, "/models/{*id}"), get(get_model).post(gemini));
     }
     // Cohere's SDK uses its own version in the path.
     for kind in KINDS.into_iter().filter(|kind| kind.name == "rerank") {
         for base in ["/v2", "/v1/v2"] {
-            table = table.route(&at(base, kind.path), inference(app.clone(), Route::of_kind(kind)));
+            table = table.route(&join_path(base, kind.path), inference(app.clone(), Route::from_kind(kind)));
         }
     }
     table
-        .route("/health", get(|State(app): Shared| async move { health::health(&app) }))
+        .route("/health", get(|State(app): AppState| async move { health::health(&app) }))
         .route("/health/live", get(|| async { health::live() }))
-        .route("/health/ready", get(|State(app): Shared| async move { health::ready(&app) }))
-        .route("/metrics", get(|State(app): Shared| async move { health::metrics(&app).await }))
+        .route("/health/ready", get(|State(app): AppState| async move { health::ready(&app) }))
+        .route("/metrics", get(|State(app): AppState| async move { health::metrics(&app).await }))
         .route(
             scaler::PATH,
-            post(|State(app): Shared, Path(call): Path<String>, body: Body| async move {
-                scaler::answer(app, &call, body).await
+            post(|State(app): AppState, Path(call): Path<String>, body: Body| async move {
+                scaler::handle(app, &call, body).await
             }),
         )
-        .fallback(unknown)
+        .fallback(unknown_route)
         .method_not_allowed_fallback(wrong_method)
         .with_state(app)
 }
 
 /// Appends a path to a base path.
-fn at(base: &str, path: &str) -> String {
+fn join_path(base: &str, path: &str) -> String {
     [base, path].concat()
 }
 
 fn openai_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<Arc<App>> {
     let table = table
-        .route(&at(base, "/chat/completions"), inference(app.clone(), Route::of(Wire::Chat)))
-        .route(&at(base, "/embeddings"), inference(app.clone(), Route::of(Wire::Embeddings)));
+        .route(&join_path(base, "/chat/completions"), inference(app.clone(), Route::from_wire(Wire::Chat)))
+        .route(&join_path(base, "/embeddings"), inference(app.clone(), Route::from_wire(Wire::Embeddings)));
     if base == "/v1beta/openai" {
         // Google's OpenAI-compatible API has no Responses endpoint.
         return table;
     }
-    let over_http = KINDS.into_iter().filter(|kind| kind.sent != Sent::Socket);
+    let over_http = KINDS.into_iter().filter(|kind| kind.sent != RequestEncoding::Socket);
     over_http
-        .fold(table, |table, kind| table.route(&at(base, kind.path), inference(app.clone(), Route::of_kind(kind))))
-        .route(&at(base, REALTIME.path), get(|State(app): Shared, request| sockets::open_realtime(app, request)))
-        .route(&at(base, "/responses"), inference(app.clone(), Route::of(Wire::Responses)).get(responses_socket))
-        .route(&at(base, "/responses/input_tokens"), post(count_input))
-        .route(&at(base, "/responses/{id}"), get(one_response).delete(remove_response))
-        .route(&at(base, "/responses/{id}/input_items"), get(input_items))
+        .fold(table, |table, kind| {
+            table.route(&join_path(base, kind.path), inference(app.clone(), Route::from_kind(kind)))
+        })
+        .route(
+            &join_path(base, REALTIME.path),
+            get(|State(app): AppState, request| sockets::open_realtime(app, request)),
+        )
+        .route(
+            &join_path(base, "/responses"),
+            inference(app.clone(), Route::from_wire(Wire::Responses)).get(responses_socket),
+        )
+        .route(&join_path(base, "/responses/input_tokens"), post(count_input))
+        .route(&join_path(base, "/responses/{id}"), get(get_response).delete(remove_response))
+        .route(&join_path(base, "/responses/{id}/input_items"), get(input_items))
 }
 
 fn anthropic_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<Arc<App>> {
     table
-        .route(&at(base, "/messages"), inference(app.clone(), Route::of(Wire::Anthropic)))
-        .route(&at(base, "/messages/count_tokens"), post(count_messages))
+        .route(&join_path(base, "/messages"), inference(app.clone(), Route::from_wire(Wire::Anthropic)))
+        .route(&join_path(base, "/messages/count_tokens"), post(count_messages))
 }
 
 /// Returns whether a request calls a model. Other requests, such as admin and list requests, may be slow to process.
-pub(crate) fn asks_model(method: &Method, path: &str) -> bool {
+pub(crate) fn is_model_call(method: &Method, path: &str) -> bool {
     *method == Method::POST && !path.starts_with("/api/")
 }
 
@@ -104,13 +114,13 @@ pub(crate) fn asks_model(method: &Method, path: &str) -> bool {
 ///
 /// The future is mapped instead of awaited, because an `async` block stores the awaited future twice and thousands of
 /// requests may be waiting.
-pub(crate) fn enter(
+pub(crate) fn dispatch(
     app: Arc<App>,
     mut router: Router,
     arrival: Arrival,
     mut request: Request,
 ) -> impl Future<Output = Response<Body>> + Send + use<> {
-    let family = family_of(&request);
+    let family = detect_family(&request);
     let version = request.version();
     request.extensions_mut().insert(arrival);
     AssertUnwindSafe(router.call(request)).catch_unwind().map(move |outcome| {
@@ -123,7 +133,7 @@ pub(crate) fn enter(
             }
         };
         if !response.headers().contains_key(const { HeaderName::from_static("x-request-id") }) {
-            response_headers::stamp(response.headers_mut(), &app, arrival.id);
+            response_headers::add_common(response.headers_mut(), &app, arrival.id);
         }
         close_if_draining(&app, version, &mut response);
         response
@@ -143,46 +153,51 @@ fn inference(app: Arc<App>, route: Route) -> MethodRouter<Arc<App>> {
     post_service(tower::service_fn(serve))
 }
 
-async fn responses_socket(State(app): Shared, request: Request) -> Response<Body> {
-    match sockets::is_wanted(request.headers()) {
+async fn responses_socket(State(app): AppState, request: Request) -> Response<Body> {
+    match sockets::is_upgrade(request.headers()) {
         true => sockets::open_responses(app, request).await,
         false => wrong_method(State(app), request.method().clone(), request).await,
     }
 }
 
-async fn count_messages(State(app): Shared, request: Request) -> Response<Body> {
-    count(&app, Route::of(Wire::Anthropic), request).await
+async fn count_messages(State(app): AppState, request: Request) -> Response<Body> {
+    count(&app, Route::from_wire(Wire::Anthropic), request).await
 }
 
-async fn count_input(State(app): Shared, request: Request) -> Response<Body> {
-    count(&app, Route::of(Wire::Responses), request).await
+async fn count_input(State(app): AppState, request: Request) -> Response<Body> {
+    count(&app, Route::from_wire(Wire::Responses), request).await
 }
 
-async fn one_response(State(app): Shared, id: Path<String>, request: Request) -> Response<Body> {
-    kept(&app, responses::ResponseQuery::Response, id, request).await
+async fn get_response(State(app): AppState, id: Path<String>, request: Request) -> Response<Body> {
+    handle_stored_response(&app, responses::ResponseQuery::Response, id, request).await
 }
 
-async fn remove_response(State(app): Shared, id: Path<String>, request: Request) -> Response<Body> {
-    kept(&app, responses::ResponseQuery::Removal, id, request).await
+async fn remove_response(State(app): AppState, id: Path<String>, request: Request) -> Response<Body> {
+    handle_stored_response(&app, responses::ResponseQuery::Removal, id, request).await
 }
 
-async fn input_items(State(app): Shared, id: Path<String>, request: Request) -> Response<Body> {
-    kept(&app, responses::ResponseQuery::Items, id, request).await
+async fn input_items(State(app): AppState, id: Path<String>, request: Request) -> Response<Body> {
+    handle_stored_response(&app, responses::ResponseQuery::Items, id, request).await
 }
 
-async fn kept(app: &App, asked: responses::ResponseQuery, Path(id): Path<String>, request: Request) -> Response<Body> {
-    let mut context = context(app, &request, Family::Openai);
-    let outcome = responses::kept(app, asked, &id, request.headers(), request.uri(), &mut context).await;
+async fn handle_stored_response(
+    app: &App,
+    asked: responses::ResponseQuery,
+    Path(id): Path<String>,
+    request: Request,
+) -> Response<Body> {
+    let mut context = new_context(app, &request, Family::Openai);
+    let outcome = responses::handle_stored(app, asked, &id, request.headers(), request.uri(), &mut context).await;
     response_headers::finish(app, &context, outcome)
 }
 
 /// Handles Gemini's `models/MODEL:VERB` routes.
-async fn gemini(State(app): Shared, id: Result<Path<String>, PathRejection>, request: Request) -> Response<Body> {
+async fn gemini(State(app): AppState, id: Result<Path<String>, PathRejection>, request: Request) -> Response<Body> {
     let named =
         id.ok().and_then(|Path(id)| Some((id.rsplit_once(':')?.0.to_owned(), id.rsplit_once(':')?.1.to_owned())));
-    let Some((model, verb)) = named else { return unknown(State(app), request).await };
+    let Some((model, verb)) = named else { return unknown_route(State(app), request).await };
     let is_sse = base::query::raw_pairs(request.uri().query().unwrap_or_default()).any(|pair| pair == ("alt", "sse"));
-    let route = |wire| Route { model: Some(model.clone()), ..Route::of(wire) };
+    let route = |wire| Route { model: Some(model.clone()), ..Route::from_wire(wire) };
     match verb.as_str() {
         "generateContent" => infer(app, route(Wire::Gemini), Box::new(request)).await,
         "streamGenerateContent" => {
@@ -192,34 +207,34 @@ async fn gemini(State(app): Shared, id: Result<Path<String>, PathRejection>, req
         "embedContent" => infer(app, route(Wire::GeminiEmbed), Box::new(request)).await,
         "batchEmbedContents" => infer(app, route(Wire::GeminiEmbedBatch), Box::new(request)).await,
         "countTokens" => count(&app, route(Wire::Gemini), request).await,
-        _ => unknown(State(app), request).await,
+        _ => unknown_route(State(app), request).await,
     }
 }
 
 async fn count(app: &App, route: Route, request: Request) -> Response<Body> {
-    let mut context = context(app, &request, route.wire.family());
+    let mut context = new_context(app, &request, route.wire.family());
     let outcome = count_tokens::count(app, route, request, &mut context).await;
     response_headers::finish(app, &context, outcome)
 }
 
-async fn list_models(State(app): Shared, request: Request) -> Response<Body> {
-    let mut context = context(&app, &request, family_of(&request));
+async fn list_models(State(app): AppState, request: Request) -> Response<Body> {
+    let mut context = new_context(&app, &request, detect_family(&request));
     let outcome = models::list(&app, request.headers(), request.uri(), &mut context).await;
     response_headers::finish(&app, &context, outcome)
 }
 
-async fn one_model(State(app): Shared, id: Result<Path<String>, PathRejection>, request: Request) -> Response<Body> {
-    let mut context = context(&app, &request, family_of(&request));
+async fn get_model(State(app): AppState, id: Result<Path<String>, PathRejection>, request: Request) -> Response<Body> {
+    let mut context = new_context(&app, &request, detect_family(&request));
     // A name that is not UTF-8 matches no model. The raw path is used in the error message.
     let id = id.map_or_else(|_| request.uri().path().to_owned(), |Path(id)| id);
-    let outcome = models::one(&app, request.headers(), request.uri(), &id, &mut context).await;
+    let outcome = models::retrieve(&app, request.headers(), request.uri(), &id, &mut context).await;
     response_headers::finish(&app, &context, outcome)
 }
 
-async fn unknown(State(app): Shared, request: Request) -> Response<Body> {
-    let mut context = context(&app, &request, family_of(&request));
+async fn unknown_route(State(app): AppState, request: Request) -> Response<Body> {
+    let mut context = new_context(&app, &request, detect_family(&request));
     context.is_probe = request.method().is_safe();
-    if sockets::is_wanted(request.headers()) {
+    if sockets::is_upgrade(request.headers()) {
         return response_headers::finish(&app, &context, Err(Error::NoWebSocket));
     }
     let method = request.method().to_string();
@@ -227,13 +242,13 @@ async fn unknown(State(app): Shared, request: Request) -> Response<Body> {
     response_headers::finish(&app, &context, Err(Error::UnknownRoute { method, path }))
 }
 
-pub(crate) async fn wrong_method(State(app): Shared, method: Method, request: Request) -> Response<Body> {
+pub(crate) async fn wrong_method(State(app): AppState, method: Method, request: Request) -> Response<Body> {
     if let Some(response) = cors::preflight(&request) {
         return response;
     }
-    let mut context = context(&app, &request, family_of(&request));
+    let mut context = new_context(&app, &request, detect_family(&request));
     context.is_probe = method.is_safe();
-    let error = match sockets::is_wanted(request.headers()) {
+    let error = match sockets::is_upgrade(request.headers()) {
         true => Error::NoWebSocket,
         false => Error::MethodNotAllowed { method: method.to_string() },
     };
@@ -241,10 +256,10 @@ pub(crate) async fn wrong_method(State(app): Shared, method: Method, request: Re
 }
 
 /// Detects the client's API format on shared and unknown routes.
-pub(crate) fn family_of(request: &Request<Body>) -> Family {
+pub(crate) fn detect_family(request: &Request<Body>) -> Family {
     let uri = request.uri();
     let headers = request.headers();
-    Family::of(uri.path(), uri.query(), |name| headers.contains_key(name))
+    Family::detect(uri.path(), uri.query(), |name| headers.contains_key(name))
 }
 
 #[cfg(test)]
@@ -260,7 +275,7 @@ mod tests {
             (Method::GET, "/v1/models", false),
             (Method::POST, "/api/v1/admin/keys", false),
         ] {
-            assert_eq!(asks_model(&method, path), expected, "{method} {path}");
+            assert_eq!(is_model_call(&method, path), expected, "{method} {path}");
         }
     }
 }

@@ -19,8 +19,8 @@ pub(crate) const PATH: &str = "/externalscaler.ExternalScaler/{call}";
 
 const METRIC: &str = "replicas-wanted";
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-const REQUEST_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// gRPC status codes.
 const INVALID_ARGUMENT: u16 = 3;
@@ -29,63 +29,64 @@ const UNIMPLEMENTED: u16 = 12;
 const UNAVAILABLE: u16 = 14;
 
 /// Handles one gRPC call.
-pub(crate) async fn answer(app: Arc<App>, call: &str, body: Body) -> Response<Body> {
-    let frame = tokio::time::timeout(REQUEST_WITHIN, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await;
-    let metadata = frame.ok().and_then(Result::ok).and_then(|frame| scaler::metadata(&frame, call == "GetMetrics"));
+pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Body> {
+    let frame = tokio::time::timeout(REQUEST_TIMEOUT, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await;
+    let metadata =
+        frame.ok().and_then(Result::ok).and_then(|frame| scaler::decode_metadata(&frame, call == "GetMetrics"));
     let Some(model) = metadata.and_then(|mut metadata| metadata.remove("model")) else {
-        return refused(INVALID_ARGUMENT, "The trigger's metadata must specify a model.");
+        return grpc_error(INVALID_ARGUMENT, "The trigger's metadata must specify a model.");
     };
     let Some(pool) =
         app.pools.find(&model).filter(|found| found.pool.replicas.is_some()).map(|found| found.pool.label.clone())
     else {
-        return refused(NOT_FOUND, "The model does not exist or has no replicas.");
+        return grpc_error(NOT_FOUND, "The model does not exist or has no replicas.");
     };
     // An isolated node must not scale replicas down. KEDA leaves them unchanged if the call fails.
     if !app.board.is_confirmed() {
-        return refused(UNAVAILABLE, "This node cannot reach a majority of the cluster.");
+        return grpc_error(UNAVAILABLE, "This node cannot reach a majority of the cluster.");
     }
     let message = match call {
-        "IsActive" => scaler::active(app.replicas.wanted(&pool) > 0),
+        "IsActive" => scaler::encode_is_active(app.replicas.desired_count(&pool) > 0),
         // The autoscaler divides the metric value by this target.
-        "GetMetricSpec" => scaler::metric(METRIC, 1),
-        "GetMetrics" => scaler::metric(METRIC, app.replicas.wanted(&pool)),
-        "StreamIsActive" => return served(changes(app, pool)),
-        _ => return refused(UNIMPLEMENTED, "This gRPC method is not implemented."),
+        "GetMetricSpec" => scaler::encode_metric(METRIC, 1),
+        "GetMetrics" => scaler::encode_metric(METRIC, app.replicas.desired_count(&pool)),
+        "StreamIsActive" => return grpc_success(stream_is_active(app, pool)),
+        _ => return grpc_error(UNIMPLEMENTED, "This gRPC method is not implemented."),
     };
-    served(stream::iter([message]))
+    grpc_success(stream::iter([message]))
 }
 
 /// Streams whether any replica is needed, immediately and after every change, until the node stops or loses its
 /// majority.
-fn changes(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
+fn stream_is_active(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
     stream::unfold((app, pool, None), async |(app, pool, said)| {
         while !app.is_draining() && app.board.is_confirmed() {
-            let is_active = app.replicas.wanted(&pool) > 0;
+            let is_active = app.replicas.desired_count(&pool) > 0;
             if said != Some(is_active) {
-                return Some((scaler::active(is_active), (app, pool, Some(is_active))));
+                return Some((scaler::encode_is_active(is_active), (app, pool, Some(is_active))));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         None
     })
 }
 
-fn served(messages: impl Stream<Item = Vec<u8>> + Send + 'static) -> Response<Body> {
+fn grpc_success(messages: impl Stream<Item = Vec<u8>> + Send + 'static) -> Response<Body> {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", HeaderValue::from(0));
     let frames =
         messages.map(|message| Frame::data(Bytes::from(message))).chain(stream::iter([Frame::trailers(trailers)]));
-    of_grpc(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))))
+    grpc_response(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))))
 }
 
-fn refused(code: u16, message: &'static str) -> Response<Body> {
-    let mut response = of_grpc(Body::empty());
+fn grpc_error(code: u16, message: &'static str) -> Response<Body> {
+    let mut response = grpc_response(Body::empty());
     response.headers_mut().insert("grpc-status", HeaderValue::from(code));
     response.headers_mut().insert("grpc-message", HeaderValue::from_static(message));
     response
 }
 
-fn of_grpc(body: Body) -> Response<Body> {
+fn grpc_response(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response

@@ -13,7 +13,7 @@ use crate::sockets::{self, Handover};
 use axum::Router;
 use axum::body::Body;
 use engine::app::App;
-use engine::body::WatchedBody;
+use engine::body::DrainOnDropBody;
 use engine::cores::{self, Cores};
 use engine::overload::Stage;
 use engine::rejected_clients::RejectedClients;
@@ -22,14 +22,14 @@ use forwarded::TrustedProxies;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
 use gateway_config::Http;
-use headers::HeaderRefusal;
+use headers::HeaderRejection;
 use http::header::EXPECT;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use idle::{Activity, Connections, RequestTimer, ResponseBody, Slot};
-use socket::{Patience, Socket, Version};
+use socket::{Socket, SocketTimeouts, Version};
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
@@ -45,21 +45,21 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 /// The time for which open connections can still start a request after the listener has closed. Distance is covered by `drain_notice_ms`,
 /// during which every response already tells its client to close the connection.
-const LAST_CALL: Duration = Duration::from_millis(50);
+const LAST_REQUEST_GRACE: Duration = Duration::from_millis(50);
 
 /// The maximum time that a stopping node waits for the first request of a connection that it has accepted. The request travels directly behind
 /// the TCP handshake, so this allows for a busy client, not for distance.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 
 /// The interval at which idle connections are evicted while a new client waits for a slot.
-const EVICT_EVERY: Duration = Duration::from_millis(100);
+const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum time that an evicted HTTP/2 connection without requests can take to acknowledge GOAWAY.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The outcome of draining the listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Drained {
+pub enum DrainOutcome {
     /// All requests completed in time.
     Whole,
     /// Some requests were interrupted at the drain timeout.
@@ -72,8 +72,8 @@ struct ListenerState {
     router: Router,
     http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
-    patience: Patience,
-    refusal: Arc<HeaderRefusal>,
+    patience: SocketTimeouts,
+    refusal: Arc<HeaderRejection>,
     proxies: TrustedProxies,
     origins: AllowedOrigins,
     stopping: CancellationToken,
@@ -96,7 +96,7 @@ pub fn serve<'a>(
     listener: TcpListener,
     shutdown: BoxFuture<'static, ()>,
     cores: Cores,
-) -> BoxFuture<'a, Drained> {
+) -> BoxFuture<'a, DrainOutcome> {
     Box::pin(async move {
         let slots = Arc::new(Semaphore::new(config.max_connections));
         let connections = Arc::new(Connections::default());
@@ -107,11 +107,11 @@ pub fn serve<'a>(
             router,
             http1: http1(config),
             http2: http2(config),
-            patience: Patience {
+            patience: SocketTimeouts {
                 first_bytes: Duration::from_millis(config.header_read_timeout_ms),
                 write: Duration::from_millis(config.write_timeout_ms),
             },
-            refusal: Arc::new(HeaderRefusal::new(app.clone(), config)),
+            refusal: Arc::new(HeaderRejection::new(app.clone(), config)),
             proxies: TrustedProxies::new(config),
             origins: AllowedOrigins::new(config),
             stopping: stopping.clone(),
@@ -131,7 +131,7 @@ pub fn serve<'a>(
                 tracing::debug!(%cause, "failed to set TCP_NODELAY");
             }
             let client = client.ip().to_canonical();
-            tasks.spawn(connection(listening.clone(), stream, (client, connections.register(slot, &stopping))));
+            tasks.spawn(handle_connection(listening.clone(), stream, (client, connections.register(slot, &stopping))));
         };
         loop {
             let (stream, client, slot) = tokio::select! {
@@ -147,12 +147,12 @@ pub fn serve<'a>(
             take(stream, client, slot);
         }
         drop(listener);
-        tokio::time::sleep(LAST_CALL).await;
+        tokio::time::sleep(LAST_REQUEST_GRACE).await;
         stopping.cancel();
         tasks.close();
         match tokio::time::timeout(Duration::from_millis(config.drain_timeout_ms), tasks.wait()).await {
-            Ok(()) => Drained::Whole,
-            Err(_) => Drained::Cut,
+            Ok(()) => DrainOutcome::Whole,
+            Err(_) => DrainOutcome::Cut,
         }
     })
 }
@@ -178,7 +178,7 @@ async fn accept(
             return (stream, client, slot);
         }
         connections.evict_idle();
-        if let Ok(slot) = tokio::time::timeout(EVICT_EVERY, slots.clone().acquire_owned()).await {
+        if let Ok(slot) = tokio::time::timeout(EVICTION_INTERVAL, slots.clone().acquire_owned()).await {
             return (stream, client, slot.expect("the semaphore of connections is never closed"));
         }
     }
@@ -196,7 +196,7 @@ fn accept_now(listener: &TcpListener) -> std::io::Result<(TcpStream, SocketAddr)
 type Client = (IpAddr, Slot);
 
 /// Detects a connection's HTTP version and serves the connection on the runtime for that version.
-async fn connection(listening: Arc<ListenerState>, stream: TcpStream, client: Client) {
+async fn handle_connection(listening: Arc<ListenerState>, stream: TcpStream, client: Client) {
     let mut socket = Socket::new(stream, listening.patience, listening.refusal.clone());
     let stopped = async {
         listening.stopping.cancelled().await;
@@ -204,10 +204,10 @@ async fn connection(listening: Arc<ListenerState>, stream: TcpStream, client: Cl
     };
     let version = tokio::select! {
         biased;
-        version = socket.version() => version,
+        version = socket.detect_version() => version,
         () = stopped => return,
     };
-    let place = version.as_ref().is_ok_and(|version| *version == Version::One).then(|| listening.cores.place());
+    let place = version.as_ref().is_ok_and(|version| *version == Version::One).then(|| listening.cores.assign());
     let Some(place) = place.flatten() else {
         return serve_to_end(listening, version.map(|version| (version, socket)), client).await;
     };
@@ -229,7 +229,7 @@ async fn serve_to_end(listening: Arc<ListenerState>, socket: io::Result<(Version
     };
     let Err(cause) = outcome else { return };
     match cause.downcast_ref::<hyper::Error>() {
-        Some(error) if is_nonsense(error) => {
+        Some(error) if is_protocol_error(error) => {
             listening.rejected_clients.log(client, "a client sent invalid HTTP", error);
         }
         _ => tracing::debug!(cause, "connection closed"),
@@ -255,21 +255,21 @@ async fn serve_requests(
     let handover = Handover::new(listening.stopping.clone());
     let offered = handover.clone();
     let service = hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
-        if sockets::is_wanted(request.headers()) {
+        if sockets::is_upgrade(request.headers()) {
             request.extensions_mut().insert(offered.clone());
         }
         let stream = streams.as_ref().map(Activity::open_stream);
         let waits = request.headers().contains_key(EXPECT);
-        let client = shared.proxies.client(client, request.headers());
-        let origin = shared.origins.of(&request);
+        let client = shared.proxies.client_address(client, request.headers());
+        let origin = shared.origins.allowed_origin(&request);
         let request = match version {
-            Version::One => request.map(|body| Body::new(WatchedBody::new(body, waits))),
+            Version::One => request.map(|body| Body::new(DrainOnDropBody::new(body, waits))),
             Version::Two => request.map(Body::new),
         };
         let arrival = Arrival { id: shared.app.ids.next(), at_us: base::clock::boot_us(), client: Some(client) };
         let answer = match shedding::try_start(&shared.app, &request) {
             Ok(()) => Either::Left(respond(&shared, arrival, request)),
-            Err(stage) => Either::Right(respond_in_turn(shared.clone(), arrival, request, stage)),
+            Err(stage) => Either::Right(respond_or_shed(shared.clone(), arrival, request, stage)),
         };
         answer.map(|mut answer| {
             if let Some(origin) = origin {
@@ -320,8 +320,8 @@ fn respond(
     arrival: Arrival,
     request: Request<Body>,
 ) -> impl Future<Output = Response<Body>> + Send + use<> {
-    let is_elsewhere = cores::here() > 0 && !routes::asks_model(request.method(), request.uri().path());
-    let response = routes::enter(listening.app.clone(), listening.router.clone(), arrival, request);
+    let is_elsewhere = cores::current_core() > 0 && !routes::is_model_call(request.method(), request.uri().path());
+    let response = routes::dispatch(listening.app.clone(), listening.router.clone(), arrival, request);
     if is_elsewhere {
         // Rendering the metrics of thousands of models would block every client on this core.
         let response = AbortOnDropHandle::new(listening.runtime.spawn(response));
@@ -332,7 +332,7 @@ fn respond(
 }
 
 /// Serves a request when the node has CPU for it, or sheds it.
-fn respond_in_turn(
+fn respond_or_shed(
     listening: Arc<ListenerState>,
     arrival: Arrival,
     request: Request<Body>,
@@ -358,7 +358,7 @@ fn unavailable() -> Response<Body> {
 
 /// Returns whether a connection ended because of invalid data, as opposed to a network failure or a close by either
 /// side.
-fn is_nonsense(error: &hyper::Error) -> bool {
+fn is_protocol_error(error: &hyper::Error) -> bool {
     let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
     let ended = error.is_timeout() || error.is_canceled() || error.is_closed() || error.is_incomplete_message();
     error.is_parse() || !(ended || error.is_user() || causes.any(|cause| cause.is::<std::io::Error>()))

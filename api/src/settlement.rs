@@ -1,52 +1,52 @@
 //! Tracks one upstream call from its intent to its settlement.
 //!
 //! A call owns the reservation and the journal record, and ends both together exactly once, whatever happens to the
-//! request. Its [`Gate`] decides at the last moment whether the request may be sent upstream (rule g of the ledger).
+//! request. Its [`SendGate`] decides at the last moment whether the request may be sent upstream (rule g of the ledger).
 
 mod charge;
 
 use crate::tool_costs::ToolCosts;
-use dialects::chat::{AnswerSummary, Basis, Usage};
-use dialects::endpoints::{Kind, Measure, Told};
-use engine::admission::Admitted;
+use dialects::chat::{ResponseSummary, Usage, UsageBasis};
+use dialects::endpoints::{EndpointKind, ReportedUsage, UsageEstimate};
+use engine::admission::AdmissionPermit;
 use engine::app::App;
 use engine::batch_line::BatchLine;
 use engine::circuits::{Circuits, Probe};
 use engine::error::Error;
-use engine::marketplace::{Deal, TAKEN_BACK};
+use engine::marketplace::{Deal, PREEMPTED_MARKER};
 use engine::metrics::Metrics;
-use engine::routing::{CallEnd, PendingAnswer, Pool, Target, Trial};
+use engine::routing::{CallEnd, PendingResponse, Pool, Target, TrialPermit};
 use engine::running_calls::RunningCalls;
 use engine::screening::CallFindings;
-use engine::send_gate::{Gate, Passed};
-use engine::traces::{CallTrace, Said};
+use engine::send_gate::{GateStatus, SendGate};
+use engine::traces::{AttributeValue, CallTrace};
 use gateway_config::prices::{Price, Prices};
 use ledger::model::Spend;
 use memchr::memmem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use store::usage::decisions::{Decision, End};
-use store::usage::{Intent, Open};
+use store::usage::decisions::{AttemptEnd, Decision};
+use store::usage::{Intent, OpenAttempt};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 /// The way in which a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum CallEnding {
     /// The upstream sent a complete response, and its reported usage is charged. As with the providers' own billing, an
     /// upstream error costs nothing unless it reports usage.
     Answered { http_status: u16, usage: Usage },
     /// The response was interrupted after the given usage.
-    Cut { http_status: u16, usage: Usage, by: EndedBy },
+    Cut { http_status: u16, usage: Usage, by: InterruptSource },
     /// The upstream had just closed the connection, so it did not read the request.
     Unread,
     /// No response arrived and the outcome is unknown, so the whole reservation is charged.
-    Unknown { by: EndedBy },
+    Unknown { by: InterruptSource },
 }
 
 /// The party that interrupted a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EndedBy {
+pub(crate) enum InterruptSource {
     /// The upstream, which has stopped working on the call.
     Upstream,
     /// The gateway, because of an upstream problem. The upstream may take a moment to notice, so the reservation is
@@ -56,9 +56,9 @@ pub(crate) enum EndedBy {
     Client,
 }
 
-impl EndedBy {
+impl InterruptSource {
     /// Returns the party that interrupted a call that failed with `error`.
-    pub(crate) fn of(error: &Error) -> Self {
+    pub(crate) fn from_error(error: &Error) -> Self {
         match error {
             Error::UpstreamUnreachable | Error::UpstreamCut | Error::UpstreamClosed => Self::Upstream,
             _ => Self::Us,
@@ -68,18 +68,18 @@ impl EndedBy {
 
 /// The pool whose typical usage is updated when a call completes.
 #[derive(Debug)]
-pub(crate) struct Learns {
+pub(crate) struct UsageLearner {
     pub(crate) pool: Arc<Pool>,
     /// The number of choices requested, or `None` if the client set a cap that is small enough to reserve in full.
     pub(crate) choices: Option<u64>,
 }
 
-impl Learns {
-    fn note(&self, usage: &Usage, used: Spend, prompt_counted: u64) {
+impl UsageLearner {
+    fn record(&self, usage: &Usage, used: Spend, prompt_counted: u64) {
         if let Some(choices) = self.choices {
-            self.pool.typical_output.note(usage.completion / choices.max(1));
+            self.pool.typical_output.record(usage.completion / choices.max(1));
         }
-        self.pool.counted_prompts.note(used.tokens - used.output_tokens, prompt_counted);
+        self.pool.counted_prompts.record(used.tokens - used.output_tokens, prompt_counted);
     }
 }
 
@@ -99,10 +99,10 @@ pub(crate) struct CallTerms {
     pub(crate) is_conservative: bool,
     /// The endpoint type, unless it is chat or embeddings. `measure` is set if the call's size is known from its
     /// request.
-    pub(crate) kind: Option<&'static Kind>,
-    pub(crate) measure: Option<Box<Measure>>,
+    pub(crate) kind: Option<&'static EndpointKind>,
+    pub(crate) measure: Option<Box<UsageEstimate>>,
     /// The cell that receives the call's usage if the response completes.
-    pub(crate) used: Option<Used>,
+    pub(crate) used: Option<UsageCell>,
     /// Whether the cloud processes the call in one region and the price has a regional surcharge. Cloud responses do
     /// not report this.
     pub(crate) in_region: bool,
@@ -114,9 +114,9 @@ pub(crate) struct CallTerms {
     /// The cost that is charged instead of the expected cost if the call's outcome is unknown.
     pub(crate) worst_nano_usd: Option<u64>,
     /// The pool that updates its typical usage from this call.
-    pub(crate) learns: Option<Learns>,
+    pub(crate) learns: Option<UsageLearner>,
     /// The permit to test a target that has become unresponsive.
-    pub(crate) trial: Option<Arc<Trial>>,
+    pub(crate) trial: Option<Arc<TrialPermit>>,
     /// The firewall's matches, or `None` if the firewall does not screen the call.
     pub(crate) findings: Option<Box<CallFindings>>,
     /// The call's span in the request's trace.
@@ -132,13 +132,13 @@ pub(crate) struct CallTerms {
 impl CallTerms {
     /// Returns whether a provider's batch service served the call, in which case the call reveals nothing about its
     /// target's health.
-    fn is_of_service(&self) -> bool {
-        self.batch.as_ref().is_some_and(|line| line.service().is_some())
+    fn uses_batch_service(&self) -> bool {
+        self.batch.as_ref().is_some_and(|line| line.service_target().is_some())
     }
 }
 
 /// A cell for a response's usage and the provider's cache write cost, which is filled once they are known.
-pub(crate) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
+pub(crate) type UsageCell = Arc<OnceLock<(Usage, [u64; 2])>>;
 
 /// A running upstream call.
 ///
@@ -147,10 +147,10 @@ pub(crate) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
 #[derive(Debug)]
 pub(crate) struct Call {
     /// The open journal record, or `None` once the call has ended.
-    open: Option<Box<Open>>,
-    gate: Gate,
+    open: Option<Box<OpenAttempt>>,
+    gate: SendGate,
     /// The tracker of the target's response time, or `None` once the upstream has started to respond.
-    pending: Option<PendingAnswer>,
+    pending: Option<PendingResponse>,
     terms: Box<CallTerms>,
     metrics: Arc<Metrics>,
     prices: Arc<dyn Prices>,
@@ -175,29 +175,30 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn new(
-        admitted: Admitted,
-        open: Open,
+        admitted: AdmissionPermit,
+        open: OpenAttempt,
         app: &App,
         (target, probe): (&Arc<Target>, Option<Probe>),
         terms: Box<CallTerms>,
     ) -> Self {
         app.metrics.in_flight.inc();
-        app.running.begin(&open.intent().pool, open.intent().key_id);
-        let is_call = !terms.is_of_service();
+        app.running.start(&open.intent().pool, open.intent().key_id);
+        let is_call = !terms.uses_batch_service();
         if is_call {
-            target.pace.begin(admitted.spend.tokens);
+            target.pace.consume(admitted.spend.tokens);
         }
         // Rate limits may reserve fewer input tokens than the prompt has.
         let reserved = admitted.spend.tokens.max(terms.prompt_tokens.saturating_add(admitted.spend.output_tokens));
         let wait = admitted.wait;
         // A failing replica does not imply that others fail. Replica health checks replace the circuit breaker.
-        let circuits = if admitted.replica().is_some() { Circuits::off() } else { app.routing_policy.circuits.clone() };
-        let gate = Gate::new(admitted, (target.clone(), probe), circuits);
+        let circuits =
+            if admitted.replica().is_some() { Circuits::disabled() } else { app.routing_policy.circuits.clone() };
+        let gate = SendGate::new(admitted, (target.clone(), probe), circuits);
         Self {
             reserved,
             wait,
             gate,
-            pending: is_call.then(|| target.responsiveness.begin(terms.streamed, Instant::now())),
+            pending: is_call.then(|| target.responsiveness.start_request(terms.streamed, Instant::now())),
             terms,
             open: Some(Box::new(open)),
             metrics: app.metrics.clone(),
@@ -215,18 +216,18 @@ impl Call {
     }
 
     /// Returns the gate that the request must pass before it is sent.
-    pub(crate) fn gate(&self) -> Gate {
+    pub(crate) fn gate(&self) -> SendGate {
         self.gate.clone()
     }
 
     /// Records that the upstream responded, along with the provider's request ID, if any.
-    pub(crate) fn has_answer(&mut self, id_at_provider: Option<&str>) {
+    pub(crate) fn mark_responded(&mut self, id_at_provider: Option<&str>) {
         self.id_at_provider = id_at_provider.map(Arc::from);
-        self.terms.trace.iter_mut().for_each(CallTrace::answered);
+        self.terms.trace.iter_mut().for_each(CallTrace::mark_responded);
     }
 
     /// Records that the client's request continues after this call.
-    pub(crate) fn is_not_the_last(&mut self) {
+    pub(crate) fn mark_not_final(&mut self) {
         self.is_last = false;
     }
 
@@ -236,71 +237,73 @@ impl Call {
     }
 
     /// Returns the usage according to the part of the response that was received.
-    pub(crate) fn usage(&self, seen: &mut AnswerSummary) -> Usage {
+    pub(crate) fn usage(&self, seen: &mut ResponseSummary) -> Usage {
         match self.terms.measure {
-            Some(_) => self.told(&seen.told),
+            Some(_) => self.endpoint_usage(&seen.told),
             None => seen.usage(self.terms.prompt_tokens, self.terms.used_max),
         }
     }
 
     /// Returns the usage of a call to an endpoint type, given what its response reported.
-    pub(crate) fn told(&self, told: &Told) -> Usage {
+    pub(crate) fn endpoint_usage(&self, told: &ReportedUsage) -> Usage {
         let price = &self.terms.price;
-        let used = |measure: &Measure| measure.used(told, price.goes_by_tokens(), price.goes_by(measure.kind.unit));
+        let used = |measure: &UsageEstimate| {
+            measure.final_usage(told, price.has_token_price(), price.has_unit_price(measure.kind.unit))
+        };
         self.terms.measure.as_deref().map(used).unwrap_or_default()
     }
 
     /// Returns a cell that receives the call's usage when the response completes.
-    pub(crate) fn tell_use(&mut self) -> Used {
+    pub(crate) fn usage_cell(&mut self) -> UsageCell {
         self.terms.used.insert(Arc::default()).clone()
     }
 
     /// Records a provider request ID that arrives after the response headers.
-    pub(crate) fn named_at_provider(&mut self, id: &str) {
+    pub(crate) fn set_provider_request_id(&mut self, id: &str) {
         self.id_at_provider = self.notes_terms.then(|| id.into());
     }
 
     /// Limits the usage that an upstream reported to plausible values.
-    pub(crate) fn bounded(&self, usage: Usage) -> Usage {
-        usage.bounded(self.terms.prompt_tokens, self.terms.used_max)
+    pub(crate) fn clamp_usage(&self, usage: Usage) -> Usage {
+        usage.clamp_to_plausible(self.terms.prompt_tokens, self.terms.used_max)
     }
 
     /// Compares the gateway's own input token count with the upstream's count.
-    pub(crate) fn compare(&self, seen: &AnswerSummary) {
+    pub(crate) fn compare_token_counts(&self, seen: &ResponseSummary) {
         if let Some(usage) = &seen.usage {
-            self.metrics.counting.compared(seen.written.tokenizer(), self.terms.prompt_tokens, usage.prompt);
+            self.metrics.counting.record(seen.written.tokenizer(), self.terms.prompt_tokens, usage.prompt);
         }
     }
 
     /// Returns whether the request passed the gate.
-    pub(crate) fn passed(&self) -> Passed {
+    pub(crate) fn gate_status(&self) -> GateStatus {
         self.gate.lock().passed
     }
 
     /// Records that the upstream has started to send content. This marks the target as healthy, so that a probe does
     /// not last for the whole stream.
-    pub(crate) fn answer_begins(&mut self) {
-        self.answered(true);
+    pub(crate) fn mark_first_token(&mut self) {
+        self.record_response_start(true);
         let mut hold = self.gate.lock();
         if let Some(probe) = hold.probe.take() {
-            hold.circuits.note(&hold.target.name, CallEnd::Ok, Some(probe));
+            hold.circuits.record(&hold.target.name, CallEnd::Ok, Some(probe));
         }
     }
 
-    fn answered(&mut self, is_models: bool) {
+    fn record_response_start(&mut self, is_models: bool) {
         self.terms.trial = None;
         if let Some(pending) = self.pending.take() {
-            pending.answered(is_models, Instant::now());
+            pending.record_response(is_models, Instant::now());
         }
     }
 
     /// Scans the response for the supplier's notice that it reclaimed its capacity, which makes the call free.
-    pub(crate) fn hears_its_supplier(&mut self, bytes: &[u8]) {
+    pub(crate) fn detect_preemption(&mut self, bytes: &[u8]) {
         if self.terms.deal.as_ref().is_some_and(Deal::is_bought) {
             // Keep the tail of the previous chunk, because the notice may span two chunks.
             self.last_heard.extend_from_slice(bytes);
-            self.is_free |= memmem::find(&self.last_heard, TAKEN_BACK).is_some();
-            let kept = self.last_heard.len().saturating_sub(TAKEN_BACK.len());
+            self.is_free |= memmem::find(&self.last_heard, PREEMPTED_MARKER).is_some();
+            let kept = self.last_heard.len().saturating_sub(PREEMPTED_MARKER.len());
             self.last_heard.drain(..kept);
         }
     }
@@ -316,31 +319,32 @@ impl Call {
     }
 
     /// Ends the call. This must be called before the last byte of the response is sent to the client.
-    pub(crate) fn end(mut self, ending: Ending) {
+    pub(crate) fn end(mut self, ending: CallEnding) {
         self.close(ending);
     }
 
-    fn close(&mut self, ending: Ending) {
+    fn close(&mut self, ending: CallEnding) {
         let Some(mut open) = self.open.take() else { return };
-        if let Ending::Answered { http_status, .. } = ending {
-            self.answered((200..300).contains(&http_status));
+        if let CallEnding::Answered { http_status, .. } = ending {
+            self.record_response_start((200..300).contains(&http_status));
         }
         self.pending = None;
-        let was_taken_back = self.terms.deal.as_ref().is_some_and(Deal::was_taken_back);
+        let was_taken_back = self.terms.deal.as_ref().is_some_and(Deal::was_preempted);
         // A preempted response is free. A buyer also pays nothing if the usage is unknown, because there is no receipt.
         let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
-        let is_unpaid = self.is_free || matches!(ending, Ending::Unknown { .. }) && is_bought();
-        let ending = if was_taken_back || is_unpaid { Ending::Unread } else { ending };
+        let is_unpaid = self.is_free || matches!(ending, CallEnding::Unknown { .. }) && is_bought();
+        let ending = if was_taken_back || is_unpaid { CallEnding::Unread } else { ending };
         let (admitted, passed, target) = {
             let mut hold = self.gate.lock();
             let probe = hold.probe.take();
-            if let Some(end) = call_end(hold.passed, &ending, &hold.target).filter(|_| !self.terms.is_of_service()) {
+            if let Some(end) = call_end(hold.passed, &ending, &hold.target).filter(|_| !self.terms.uses_batch_service())
+            {
                 if end == CallEnd::Ok {
                     hold.target.forbidden.clear();
                 }
                 hold.target.calls.count(end);
                 if probe.is_some() || !(hold.is_duplicate_failure && end == CallEnd::Failed) {
-                    hold.circuits.note(&hold.target.name, end, probe);
+                    hold.circuits.record(&hold.target.name, end, probe);
                 }
             }
             (hold.admitted.take(), hold.passed, hold.target.clone())
@@ -351,16 +355,19 @@ impl Call {
             trace_end(trace, open.intent(), &target, &ending, self.terms.streamed);
         }
         let decision = self.terms.decision.take();
-        if passed == Passed::Yes {
+        if passed == GateStatus::Yes {
             self.settle(*open, admitted, (&ending, &target), decision);
             return;
         }
         // A request that reached its gate too late is admitted again and gets a new decision.
-        if let Some(mut decision) = decision.filter(|_| passed == Passed::NotYet) {
-            let has_left =
-                matches!(ending, Ending::Cut { by: EndedBy::Client, .. } | Ending::Unknown { by: EndedBy::Client });
-            decision.facts.end = if has_left { End::Left } else { End::Unreached };
-            open.decided(decision);
+        if let Some(mut decision) = decision.filter(|_| passed == GateStatus::NotYet) {
+            let has_left = matches!(
+                ending,
+                CallEnding::Cut { by: InterruptSource::Client, .. }
+                    | CallEnding::Unknown { by: InterruptSource::Client }
+            );
+            decision.facts.end = if has_left { AttemptEnd::Left } else { AttemptEnd::Unreached };
+            open.set_decision(decision);
         }
         // Dropping an admission that was never used refunds it in full.
         drop(admitted);
@@ -374,71 +381,79 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let usage = Usage { prompt: self.terms.prompt_tokens, basis: Basis::Counted, ..Usage::default() };
+        let usage = Usage { prompt: self.terms.prompt_tokens, basis: UsageBasis::Counted, ..Usage::default() };
         self.close(if self.terms.streamed && self.terms.measure.is_none() {
-            Ending::Cut { http_status: 0, usage, by: EndedBy::Client }
+            CallEnding::Cut { http_status: 0, usage, by: InterruptSource::Client }
         } else {
-            Ending::Unknown { by: EndedBy::Client }
+            CallEnding::Unknown { by: InterruptSource::Client }
         });
     }
 }
 
 /// Ends the call's trace span and records its attributes.
-fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &Ending, is_stream: bool) {
+fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEnding, is_stream: bool) {
     let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
-    let model = target.model_named(&intent.model);
+    let model = target.upstream_model(&intent.model);
     let mut attributes = vec![
-        ("gen_ai.operation.name", Said::Word(trace.operation())),
-        ("gen_ai.provider.name", Said::Word(provider)),
-        ("gen_ai.request.model", Said::Text(model.clone())),
-        ("tokligence.target", Said::Text(target.name.clone())),
+        ("gen_ai.operation.name", AttributeValue::Word(trace.operation())),
+        ("gen_ai.provider.name", AttributeValue::Word(provider)),
+        ("gen_ai.request.model", AttributeValue::Text(model.clone())),
+        ("tokligence.target", AttributeValue::Text(target.name.clone())),
     ];
     let (status, usage, is_error) = match ending {
-        Ending::Answered { http_status, usage } => (*http_status, Some(usage), *http_status >= 400),
-        Ending::Cut { http_status, usage, by } => (*http_status, Some(usage), *by == EndedBy::Upstream),
-        Ending::Unread => (0, None, false),
-        Ending::Unknown { by } => (0, None, *by == EndedBy::Upstream),
+        CallEnding::Answered { http_status, usage } => (*http_status, Some(usage), *http_status >= 400),
+        CallEnding::Cut { http_status, usage, by } => (*http_status, Some(usage), *by == InterruptSource::Upstream),
+        CallEnding::Unread => (0, None, false),
+        CallEnding::Unknown { by } => (0, None, *by == InterruptSource::Upstream),
     };
     if status > 0 {
-        attributes.push(("http.response.status_code", Said::Number(status.into())));
+        attributes.push(("http.response.status_code", AttributeValue::Number(status.into())));
     }
     if let Some(usage) = usage {
-        attributes.push(("gen_ai.usage.input_tokens", Said::Number(usage.prompt)));
-        attributes.push(("gen_ai.usage.output_tokens", Said::Number(usage.completion)));
+        attributes.push(("gen_ai.usage.input_tokens", AttributeValue::Number(usage.prompt)));
+        attributes.push(("gen_ai.usage.output_tokens", AttributeValue::Number(usage.completion)));
     }
     if is_error {
         attributes.push((
             "error.type",
-            if status > 0 { Said::Text(status.to_string().into()) } else { Said::Word("connection") },
+            if status > 0 {
+                AttributeValue::Text(status.to_string().into())
+            } else {
+                AttributeValue::Word("connection")
+            },
         ));
     }
     trace.end(model, attributes, is_stream, is_error);
 }
 
 /// Returns what the call's outcome implies about its target's health, or `None` if the target was never tried.
-fn call_end(passed: Passed, ending: &Ending, target: &Target) -> Option<CallEnd> {
+fn call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -> Option<CallEnd> {
     Some(match (passed, ending) {
         // The connection could not be established.
-        (Passed::NotYet, Ending::Unknown { by: EndedBy::Upstream }) => CallEnd::Failed,
-        (Passed::NotYet | Passed::TooLate | Passed::Barred | Passed::Unprocessed(_), _) | (_, Ending::Unread) => {
+        (GateStatus::NotYet, CallEnding::Unknown { by: InterruptSource::Upstream }) => CallEnd::Failed,
+        (GateStatus::NotYet | GateStatus::TooLate | GateStatus::Barred | GateStatus::Unprocessed(_), _)
+        | (_, CallEnding::Unread) => {
             return None;
         }
-        (_, Ending::Answered { http_status: 200..=399, .. }) => CallEnd::Ok,
+        (_, CallEnding::Answered { http_status: 200..=399, .. }) => CallEnd::Ok,
         // With a rejected provider API key, the target can serve no requests.
-        (_, Ending::Answered { http_status: 401 | 500.., .. }) => CallEnd::Failed,
-        (_, Ending::Answered { http_status: 403, .. }) if target.forbidden.is_the_keys() => CallEnd::Failed,
-        (_, Ending::Answered { .. }) => CallEnd::Refused,
-        (_, Ending::Cut { by: EndedBy::Client, .. } | Ending::Unknown { by: EndedBy::Client }) => CallEnd::Left,
-        (_, Ending::Cut { .. } | Ending::Unknown { .. }) => CallEnd::Failed,
+        (_, CallEnding::Answered { http_status: 401 | 500.., .. }) => CallEnd::Failed,
+        (_, CallEnding::Answered { http_status: 403, .. }) if target.forbidden.is_key_at_fault() => CallEnd::Failed,
+        (_, CallEnding::Answered { .. }) => CallEnd::Refused,
+        (
+            _,
+            CallEnding::Cut { by: InterruptSource::Client, .. } | CallEnding::Unknown { by: InterruptSource::Client },
+        ) => CallEnd::Left,
+        (_, CallEnding::Cut { .. } | CallEnding::Unknown { .. }) => CallEnd::Failed,
     })
 }
 
 /// Settles the reservation after a grace period in which the upstream can notice the disconnect.
-fn give_back(admitted: Admitted, used: Spend, grace: Duration) {
+fn settle_after_grace(admitted: AdmissionPermit, used: Spend, grace: Duration) {
     match Handle::try_current() {
         Ok(runtime) if !grace.is_zero() => {
             #[cfg(feature = "sabotage")]
-            if base::faults::are_on("leak-on-cancel") {
+            if base::faults::is_enabled("leak-on-cancel") {
                 return std::mem::forget(admitted);
             }
             runtime.spawn(async move {

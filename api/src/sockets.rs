@@ -14,8 +14,8 @@ use crate::{credential, idempotency, inference};
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Route;
-use dialects::chat::Keep;
-use dialects::sse::{Judge, Scanner};
+use dialects::chat::EventAction;
+use dialects::sse::{EventInspector, Scanner};
 use engine::app::App;
 use engine::error::Error;
 use engine::marketplace;
@@ -29,7 +29,7 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use metered_connection::Counted;
+use metered_connection::MeteredConnection;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -44,18 +44,18 @@ use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_util::sync::CancellationToken;
 
 /// The interval at which a socket's API key is checked.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The idle time after which a client receives a ping. Pings keep proxies from timing out and detect disconnected
 /// clients.
 const PING_AFTER: Duration = Duration::from_secs(20);
 
 /// The age at which a socket is closed between two responses, as OpenAI does.
-const LASTS: Duration = Duration::from_secs(3_600);
+const SOCKET_AGE_MAX: Duration = Duration::from_secs(3_600);
 
 /// The maximum time that a client can take to acknowledge the close frame. This is one round trip, and a more distant client still receives
 /// the frame.
-const CLOSED_WITHIN: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The subprotocol prefix with which browsers send their API key, because they cannot set headers. Source: OpenAI,
 /// "Realtime API with WebSocket".
@@ -85,13 +85,13 @@ impl Handover {
 }
 
 /// Returns whether a request asks for a WebSocket upgrade.
-pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
 /// A client's WebSocket handshake.
 struct Handshake {
-    asker: Asker,
+    asker: SocketContext,
     accept: HeaderValue,
     /// The negotiated subprotocol, if the client offered a supported one.
     protocol: Option<HeaderValue>,
@@ -101,7 +101,7 @@ struct Handshake {
 
 /// The client of a socket, with the details needed to make requests on its behalf.
 #[derive(Clone)]
-struct Asker {
+struct SocketContext {
     app: Arc<App>,
     headers: Arc<HeaderMap>,
     uri: Uri,
@@ -111,10 +111,10 @@ struct Asker {
 impl Handshake {
     /// # Errors
     /// Returns [`Error::Invalid`] if the request is not a valid WebSocket handshake.
-    fn of(app: Arc<App>, request: Request<Body>) -> Result<Self, Error> {
+    fn from_request(app: Arc<App>, request: Request<Body>) -> Result<Self, Error> {
         let (mut head, _) = request.into_parts();
         let is_known = head.headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
-        let key = head.headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_known && is_wanted(&head.headers));
+        let key = head.headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_known && is_upgrade(&head.headers));
         let accept = key.and_then(|key| HeaderValue::try_from(derive_accept_key(key.as_bytes())).ok());
         let (Some(accept), Some(upgrade), Some(handover)) =
             (accept, head.extensions.remove(), head.extensions.remove())
@@ -132,16 +132,17 @@ impl Handshake {
             .find_map(|name| HeaderValue::try_from(format!("Bearer {}", name.strip_prefix(KEY_PROTOCOL)?)).ok());
         let is_of_handshake = |name: &str| {
             name.starts_with("sec-websocket-")
-                || [CONNECTION.as_str(), UPGRADE.as_str(), CONTENT_LENGTH.as_str(), idempotency::KEY].contains(&name)
+                || [CONNECTION.as_str(), UPGRADE.as_str(), CONTENT_LENGTH.as_str(), idempotency::KEY_HEADER]
+                    .contains(&name)
         };
         let others = head.headers.iter().filter(|(name, _)| !is_of_handshake(name.as_str()));
         let mut headers: HeaderMap = others.map(|(name, value)| (name.clone(), value.clone())).collect();
-        headers.remove(marketplace::PASS);
+        headers.remove(marketplace::PASS_HEADER);
         headers.extend(key.map(|key| (AUTHORIZATION, key)));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let client = head.extensions.get::<Arrival>().and_then(|arrival| arrival.client);
         Ok(Self {
-            asker: Asker { app, headers: Arc::new(headers), uri: head.uri, client },
+            asker: SocketContext { app, headers: Arc::new(headers), uri: head.uri, client },
             accept,
             protocol,
             upgrade,
@@ -154,7 +155,7 @@ impl Handshake {
         self,
         group: RouteGroup,
         mut headers: HeaderMap,
-        serve: impl FnOnce(Asker, ClientSocket) -> F + Send + 'static,
+        serve: impl FnOnce(SocketContext, ClientSocket) -> F + Send + 'static,
     ) -> Response<Body>
     where
         F: Future<Output = ()> + Send,
@@ -170,12 +171,15 @@ impl Handshake {
             let most = Some(asker.app.bodies.bytes_max);
             let config =
                 WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
-            let key_id = asker.caller(group).await.map_or([0; 16], |caller| caller.key_id);
-            let stream =
-                Counted { io: TokioIo::new(stream), memory: asker.app.bodies.memory.arriving(key_id), refused: None };
+            let key_id = asker.authenticate(group).await.map_or([0; 16], |caller| caller.key_id);
+            let stream = MeteredConnection {
+                io: TokioIo::new(stream),
+                memory: asker.app.bodies.memory.buffer_reservation(key_id),
+                refused: None,
+            };
             let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
             let now = Instant::now();
-            let mut looks = tokio::time::interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
+            let mut looks = tokio::time::interval_at(Instant::now() + KEY_CHECK_INTERVAL, KEY_CHECK_INTERVAL);
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             serve(asker, ClientSocket { stream, key_id, stopping, looks, opened: now, last_sent: now }).await;
         };
@@ -186,7 +190,7 @@ impl Handshake {
     }
 }
 
-impl Asker {
+impl SocketContext {
     /// Builds a request with the handshake's headers and a new request ID.
     fn request(&self, body: Bytes) -> Request<Body> {
         let mut request = Request::new(Body::from(body));
@@ -201,24 +205,28 @@ impl Asker {
     }
 
     /// Runs a request through the pipeline.
-    fn ask(&self, route: Route, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send + use<> {
+    fn run_pipeline(
+        &self,
+        route: Route,
+        request: Request<Body>,
+    ) -> impl Future<Output = Response<Body>> + Send + use<> {
         inference::infer(self.app.clone(), route, Box::new(request))
     }
 
     /// Authenticates the socket's API key again and returns the current caller.
-    async fn caller(&self, group: RouteGroup) -> Result<Arc<Caller>, Error> {
-        credential::caller(&self.app.identity, &self.headers, &self.uri, group, self.client).await
+    async fn authenticate(&self, group: RouteGroup) -> Result<Arc<Caller>, Error> {
+        credential::authenticate(&self.app.identity, &self.headers, &self.uri, group, self.client).await
     }
 
     /// Returns the error if the socket's API key is known to be no longer valid.
-    async fn has_ended(&self, group: RouteGroup) -> Option<Error> {
-        self.caller(group).await.err().filter(|error| error.retry_after().is_none())
+    async fn invalid_key_error(&self, group: RouteGroup) -> Option<Error> {
+        self.authenticate(group).await.err().filter(|error| error.retry_after().is_none())
     }
 }
 
 /// A client's socket.
 struct ClientSocket {
-    stream: WebSocketStream<Counted>,
+    stream: WebSocketStream<MeteredConnection>,
     key_id: [u8; 16],
     stopping: CancellationToken,
     looks: Interval,
@@ -227,7 +235,7 @@ struct ClientSocket {
 }
 
 /// An event on a client's socket.
-enum Heard {
+enum SocketEvent {
     Text(Bytes),
     /// It is time to check the API key and whether the socket should close.
     Look,
@@ -238,32 +246,32 @@ enum Heard {
 
 impl ClientSocket {
     /// Waits for the next event. Messages are read only if `listens` is true.
-    async fn next(&mut self, listens: bool) -> Heard {
+    async fn next(&mut self, listens: bool) -> SocketEvent {
         loop {
             let message = tokio::select! {
-                _ = self.looks.tick() => return Heard::Look,
+                _ = self.looks.tick() => return SocketEvent::Look,
                 message = self.stream.next(), if listens => message,
             };
             match message {
                 Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => {
                     self.stream.get_mut().memory.restart();
-                    return Heard::Text(message.into_data());
+                    return SocketEvent::Text(message.into_data());
                 }
                 Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
                 Some(Err(tungstenite::Error::Capacity(_))) => {
                     let limit = self.stream.get_config().max_message_size.unwrap_or_default();
-                    return Heard::TooLarge(Error::BodyTooLarge { limit });
+                    return SocketEvent::TooLarge(Error::BodyTooLarge { limit });
                 }
                 Some(Ok(Message::Close(_)) | Err(_)) | None => {
-                    return self.stream.get_mut().refused.take().map_or(Heard::Gone, Heard::TooLarge);
+                    return self.stream.get_mut().refused.take().map_or(SocketEvent::Gone, SocketEvent::TooLarge);
                 }
             }
         }
     }
 
     /// Returns whether the socket should close as soon as no response is running.
-    fn is_due(&self) -> bool {
-        self.stopping.is_cancelled() || self.opened.elapsed() >= LASTS
+    fn should_close(&self) -> bool {
+        self.stopping.is_cancelled() || self.opened.elapsed() >= SOCKET_AGE_MAX
     }
 
     /// Sends an event, and returns whether the client is still connected.
@@ -272,7 +280,7 @@ impl ClientSocket {
         self.stream.send(Message::Text(event.into())).await.is_ok()
     }
 
-    async fn keep_open(&mut self) -> bool {
+    async fn ping_if_idle(&mut self) -> bool {
         if self.last_sent.elapsed() < PING_AFTER {
             return true;
         }
@@ -291,31 +299,31 @@ impl ClientSocket {
             let _ = tokio::io::AsyncWriteExt::shutdown(io).await;
             let _ = tokio::io::copy(io, &mut tokio::io::sink()).await;
         };
-        let _ = tokio::time::timeout(CLOSED_WITHIN, closed).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
     }
 }
 
 /// A parser that extracts the data of each server-sent event.
-struct Events(Scanner);
+struct SseDataParser(Scanner);
 
-impl Events {
+impl SseDataParser {
     /// Creates a parser without a size limit, because the producer has already limited the size of the events.
     fn new() -> Self {
         Self(Scanner::new(usize::MAX))
     }
 
-    fn of(&mut self, chunk: Bytes) -> Vec<String> {
-        struct Gathered(Vec<String>);
-        impl Judge for Gathered {
-            fn judge(&mut self, data: &[u8]) -> Keep {
+    fn feed(&mut self, chunk: Bytes) -> Vec<String> {
+        struct EventCollector(Vec<String>);
+        impl EventInspector for EventCollector {
+            fn inspect(&mut self, data: &[u8]) -> EventAction {
                 self.0.extend(data.starts_with(b"{").then(|| String::from_utf8_lossy(data).into_owned()));
-                Keep::All
+                EventAction::All
             }
             fn is_done(&self) -> bool {
                 false
             }
         }
-        let mut gathered = Gathered(Vec::new());
+        let mut gathered = EventCollector(Vec::new());
         let _ = self.0.push(chunk, &mut gathered);
         gathered.0
     }

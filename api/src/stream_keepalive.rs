@@ -26,7 +26,7 @@ use store::usage::RequestId;
 use tokio::time::{Instant, Sleep};
 
 /// A future that serves a request and may start the response before the upstream responds.
-pub(crate) struct EarlyReply {
+pub(crate) struct KeepaliveFuture {
     /// The waiting client, or `None` once there is a response.
     waiting: Option<WaitingClient>,
     called: CalledFlag,
@@ -42,7 +42,7 @@ struct WaitingClient {
     alarm: Option<Pin<Box<Sleep>>>,
 }
 
-impl EarlyReply {
+impl KeepaliveFuture {
     /// Wraps the future that serves a request for a client that uses the API format `wire`.
     pub(crate) fn new(
         app: Arc<App>,
@@ -54,7 +54,7 @@ impl EarlyReply {
     }
 }
 
-impl Future for EarlyReply {
+impl Future for KeepaliveFuture {
     type Output = Response<Body>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response<Body>> {
@@ -67,22 +67,22 @@ impl Future for EarlyReply {
         if !called.is_set() {
             return Poll::Pending;
         }
-        ready!(here.poll_silence(cx));
+        ready!(here.poll_idle(cx));
         let waiting = waiting.take().expect("it was there a moment ago");
         let mut response = Response::new(Body::empty());
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream; charset=utf-8"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         headers.insert(response_headers::BUFFERING, HeaderValue::from_static("no"));
-        response_headers::stamp_for(headers, &waiting.app, waiting.id, waiting.wire.family());
-        *response.body_mut() = Body::new(EarlyBody::Waiting { waiting, is_new: true });
+        response_headers::add_common_for(headers, &waiting.app, waiting.id, waiting.wire.family());
+        *response.body_mut() = Body::new(KeepaliveBody::Waiting { waiting, is_new: true });
         Poll::Ready(response)
     }
 }
 
 impl WaitingClient {
     /// Returns `Ready` when the client has been idle long enough to need a ping.
-    fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ping_after = self.app.client.ping_after;
         let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(ping_after)));
         ready!(alarm.as_mut().poll(cx));
@@ -92,7 +92,7 @@ impl WaitingClient {
 }
 
 /// The body of a response that started before the upstream responded.
-enum EarlyBody {
+enum KeepaliveBody {
     /// The upstream has not responded yet.
     Waiting { waiting: WaitingClient, is_new: bool },
     /// The response is a stream, which is forwarded.
@@ -103,13 +103,13 @@ enum EarlyBody {
     Over,
 }
 
-impl fmt::Debug for EarlyBody {
+impl fmt::Debug for KeepaliveBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Opened")
     }
 }
 
-impl http_body::Body for EarlyBody {
+impl http_body::Body for KeepaliveBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -119,11 +119,11 @@ impl http_body::Body for EarlyBody {
             match this {
                 Self::Waiting { waiting, is_new } => {
                     if let Poll::Ready(response) = waiting.serving.as_mut().poll(cx) {
-                        *this = Self::answered(response, waiting.wire);
+                        *this = Self::from_response(response, waiting.wire);
                         continue;
                     }
                     if !std::mem::take(is_new) {
-                        ready!(waiting.poll_silence(cx));
+                        ready!(waiting.poll_idle(cx));
                     }
                     let ping = waiting.wire.family().vendor().ping.as_bytes();
                     return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(ping)))));
@@ -140,8 +140,8 @@ impl http_body::Body for EarlyBody {
     }
 }
 
-impl EarlyBody {
-    fn answered(response: Response<Body>, wire: Wire) -> Self {
+impl KeepaliveBody {
+    fn from_response(response: Response<Body>, wire: Wire) -> Self {
         let (head, body) = response.into_parts();
         let media_type = head.headers.get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
         if head.status.is_success() && media_type.starts_with(b"text/event-stream") {
@@ -149,17 +149,17 @@ impl EarlyBody {
         }
         Self::Whole(Box::pin(async move {
             let body = body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());
-            Bytes::from(refusal_event(wire, head.status, &body))
+            Bytes::from(rejection_event(wire, head.status, &body))
         }))
     }
 }
 
 /// Formats a non-streaming response as a stream event.
-fn refusal_event(wire: Wire, status: StatusCode, body: &[u8]) -> String {
+fn rejection_event(wire: Wire, status: StatusCode, body: &[u8]) -> String {
     // The event's data must fit on one line. Replacing line breaks is safe because JSON strings escape them.
     let line = String::from_utf8_lossy(body).replace(['\r', '\n'], " ");
     match (wire, status.is_success()) {
-        (Wire::Responses, false) => error_event(&dialects::failure(Family::Openai, status.as_u16(), body), 0),
+        (Wire::Responses, false) => error_event(&dialects::parse_error(Family::Openai, status.as_u16(), body), 0),
         (wire, false) => format!("{}data: {line}\n\n", wire.family().vendor().error_event),
         _ => format!("data: {line}\n\n"),
     }
@@ -172,13 +172,13 @@ mod tests {
     #[test]
     fn a_late_rejection_is_an_event_in_the_clients_format() {
         let refusal = "{\n\"error\": {\"message\": \"no room\", \"type\": \"server_error\", \"code\": \"overloaded\"}}";
-        let event_of = |wire| refusal_event(wire, StatusCode::SERVICE_UNAVAILABLE, refusal.as_bytes());
+        let event_of = |wire| rejection_event(wire, StatusCode::SERVICE_UNAVAILABLE, refusal.as_bytes());
         assert!(event_of(Wire::Chat).starts_with("data: { \"error\": {\"message\": \"no room\""));
         assert!(event_of(Wire::Anthropic).starts_with("event: error\ndata: { \"error\""));
         let event = event_of(Wire::Responses);
         assert!(event.contains("no room") && event.contains("\"type\":\"error\""), "{event}");
         assert!(
-            [Wire::Chat, Wire::Anthropic, Wire::Responses].iter().all(|&wire| refusal_event(
+            [Wire::Chat, Wire::Anthropic, Wire::Responses].iter().all(|&wire| rejection_event(
                 wire,
                 StatusCode::BAD_GATEWAY,
                 refusal.as_bytes()

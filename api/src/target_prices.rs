@@ -2,7 +2,7 @@
 //! the provider.
 
 use dialects::chat::{Units, Usage};
-use engine::price_lookup::{list_price, own_price, target_price};
+use engine::price_lookup::{explicit_price, list_price, target_price};
 use engine::routing::{ResolvedModel, Target};
 use gateway_config::Dialect;
 use gateway_config::prices::{Price, Prices};
@@ -18,7 +18,7 @@ impl TargetPrices {
     /// each target.
     pub(crate) fn for_request(prices: &dyn Prices, model: &str, found: &ResolvedModel) -> (Price, Self) {
         let targets = &found.pool.targets;
-        let own = own_price(prices, model, found);
+        let own = explicit_price(prices, model, found);
         let has_locations = targets.iter().any(|target| target.location.is_known());
         let is_listed =
             own.is_none() && prices.uses_list_prices() && targets.iter().any(|target| target.seller.is_some());
@@ -46,12 +46,12 @@ impl TargetPrices {
     }
 
     /// Returns an unset price, if any target has one.
-    pub(crate) fn unknown(&self) -> Option<&Price> {
+    pub(crate) fn unset_price(&self) -> Option<&Price> {
         self.0.iter().map(|(_, price)| price).find(|price| !price.is_known())
     }
 
     /// Returns the price of a call to `target`. Suppliers have no entry, because they state their own prices.
-    pub(crate) fn at(&self, target: &Target) -> Option<&Price> {
+    pub(crate) fn for_target(&self, target: &Target) -> Option<&Price> {
         self.0.iter().find(|(name, _)| *name == target.name).map(|(_, price)| price)
     }
 }

@@ -1,13 +1,13 @@
 //! The cost of a request's provider-run tools: the reservation under a budget, the cap on calls that keeps the provider within it, and the
 //! estimate for calls that the response does not report.
 
-use dialects::chat::{Basis, MediaTokens, SubCall, ToolKind, Units, Usage};
-use dialects::endpoints::{IMAGE_INPUT_TOKENS, KINDS, Kind, Unit, image_output_tokens};
+use dialects::chat::{MediaTokens, SubCall, ToolKind, Units, Usage, UsageBasis};
+use dialects::endpoints::{EndpointKind, IMAGE_INPUT_TOKENS, KINDS, Unit, image_output_tokens};
 use dialects::provider_tools::{ProviderTool, ToolCap};
 use engine::app::App;
-use engine::price_lookup::{own_secondary_price, secondary_list_price};
+use engine::price_lookup::{explicit_secondary_price, secondary_list_price};
 use engine::routing::Pool;
-use gateway_config::prices::{Price, Terms};
+use gateway_config::prices::{BillingTerms, Price};
 
 /// The input tokens that are reserved for the result of each call.
 const RESULT_TOKENS: u64 = 10_000;
@@ -40,11 +40,11 @@ struct PricedTool {
 }
 
 /// Returns the endpoint type whose prices apply to a sub-call of `tool`.
-pub(crate) fn kind_of(tool: Option<ToolKind>) -> Option<&'static Kind> {
+pub(crate) fn endpoint_kind(tool: Option<ToolKind>) -> Option<&'static EndpointKind> {
     KINDS.iter().copied().find(|kind| tool == Some(ToolKind::ImageGeneration) && kind.unit == Unit::Image)
 }
 
-fn model_of(tool: &ProviderTool) -> Option<&str> {
+fn tool_model(tool: &ProviderTool) -> Option<&str> {
     match tool.kind? {
         ToolKind::ImageGeneration => Some(tool.model.as_deref().unwrap_or(DEFAULT_IMAGE_MODEL)),
         ToolKind::Advisor => tool.model.as_deref(),
@@ -60,19 +60,22 @@ impl ToolCosts {
         (pool, price): (&Pool, &Price),
         prompt_tokens: u64,
     ) -> Self {
-        let terms = Terms { is_conservative: price.is_known() && !price.is_free(), ..Terms::default() };
+        let terms = BillingTerms { is_conservative: price.is_known() && !price.is_free(), ..BillingTerms::default() };
         let mut costs = Self { tools: Vec::new(), has_shared_cap, prompt_tokens };
         for tool in tools {
-            let own_price = model_of(&tool).and_then(|model| own_secondary_price(&*app.prices, &app.pools, model));
+            let own_price =
+                tool_model(&tool).and_then(|model| explicit_secondary_price(&*app.prices, &app.pools, model));
             let mut call = Usage { prompt: RESULT_TOKENS, ..Usage::default() };
             if let Some(kind) = tool.kind {
-                *call.hosted.of_tool(kind) = tool.container_gb.unwrap_or(1);
+                *call.hosted.count_mut(kind) = tool.container_gb.unwrap_or(1);
             }
-            let of_model = model_of(&tool).zip(costs.model_usage(&tool, 1)).and_then(|(model, usage)| {
+            let of_model = tool_model(&tool).zip(costs.model_usage(&tool, 1)).and_then(|(model, usage)| {
                 let prices = pool.targets.iter().map(|target| {
                     own_price.clone().or_else(|| secondary_list_price(&*app.prices, target, model)).unwrap_or_default()
                 });
-                prices.map(|price| price.bill(&usage, Terms { kind: kind_of(tool.kind), ..terms }).nano_usd).max()
+                prices
+                    .map(|price| price.bill(&usage, BillingTerms { kind: endpoint_kind(tool.kind), ..terms }).nano_usd)
+                    .max()
             });
             let call_nano_usd = price.bill(&call, terms).nano_usd.saturating_add(of_model.unwrap_or(0));
             costs.tools.push(PricedTool { tool, own_price, call_nano_usd });
@@ -104,20 +107,21 @@ impl ToolCosts {
         }
     }
 
-    fn capped(&self) -> impl Iterator<Item = &PricedTool> {
+    fn capped_tools(&self) -> impl Iterator<Item = &PricedTool> {
         self.tools.iter().filter(|priced| priced.tool.supports_cap && priced.call_nano_usd > 0)
     }
 
     /// Returns the cap that a request starts with, or `None` if no tool needs one.
     pub(crate) fn initial_cap(&self, default: u32) -> Option<ToolCap> {
-        let most = self.capped().map(|priced| priced.tool.client_cap.unwrap_or(default)).max()?;
+        let most = self.capped_tools().map(|priced| priced.tool.client_cap.unwrap_or(default)).max()?;
         Some(ToolCap { default, most })
     }
 
     /// Returns the reservation for the tools whose calls `cap` limits.
     pub(crate) fn capped_nano_usd(&self, cap: ToolCap) -> u64 {
-        let costs =
-            self.capped().map(|priced| priced.call_nano_usd.saturating_mul(cap.limit(priced.tool.client_cap).into()));
+        let costs = self
+            .capped_tools()
+            .map(|priced| priced.call_nano_usd.saturating_mul(cap.limit(priced.tool.client_cap).into()));
         if self.has_shared_cap { costs.max().unwrap_or(0) } else { costs.fold(0, u64::saturating_add) }
     }
 
@@ -156,7 +160,7 @@ impl ToolCosts {
         let uncapped =
             self.tools.iter().filter(|priced| !priced.tool.supports_cap).filter_map(|priced| priced.tool.kind);
         for kind in uncapped.filter(|kind| *kind != ToolKind::CodeExecution) {
-            let calls = usage.hosted.of_tool(kind);
+            let calls = usage.hosted.count_mut(kind);
             *calls = (*calls).max(1);
         }
     }
@@ -168,14 +172,14 @@ impl ToolCosts {
         usage.hosted.code_runs = usage.hosted.code_runs.saturating_mul(container_gb.unwrap_or(1));
         for kind in [ToolKind::ImageGeneration, ToolKind::Advisor] {
             let Some(PricedTool { tool, .. }) = self.find(kind) else { continue };
-            let calls = *usage.hosted.of_tool(kind);
+            let calls = *usage.hosted.count_mut(kind);
             let is_reported = usage.sub_calls.iter().any(|call| call.tool == Some(kind));
             if let Some(estimate) = self.model_usage(tool, calls).filter(|_| calls > 0 && !is_reported) {
                 usage.sub_calls.push(SubCall { tool: Some(kind), model: None, usage: estimate });
-                usage.basis = Basis::Counted;
+                usage.basis = UsageBasis::Counted;
             }
             for call in usage.sub_calls.iter_mut().filter(|call| call.tool == Some(kind)) {
-                call.model = call.model.take().or_else(|| model_of(tool).map(Box::from));
+                call.model = call.model.take().or_else(|| tool_model(tool).map(Box::from));
                 if kind == ToolKind::ImageGeneration {
                     (call.usage.units.images, call.usage.image_options) = (calls.max(1), tool.image_options);
                 }

@@ -32,11 +32,11 @@ use tokio::signal::unix::{SignalKind, signal};
 #[command(name = "tokligence-jepsen", version)]
 struct Command {
     #[command(subcommand)]
-    what: What,
+    what: HarnessCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum HarnessCommand {
     /// Run workloads under nemeses and judge what happened.
     Run(RunArgs),
     /// Judge the history of a report again.
@@ -69,7 +69,7 @@ struct RunArgs {
     nemesis: String,
     /// Type of network between the nodes.
     #[arg(long, value_enum, default_value = "auto")]
-    fabric: fabric::Choice,
+    fabric: fabric::FabricKind,
     /// Round-trip times for the whole run in milliseconds, with jitter after a `+`, e.g. nodes=30+3,provider=150. The links are
     /// nodes, clients, provider, postgres and redis.
     #[arg(long, default_value = "none")]
@@ -95,7 +95,7 @@ struct SelfTestArgs {
     only: Option<String>,
     /// Type of network between the nodes.
     #[arg(long, value_enum, default_value = "auto")]
-    fabric: fabric::Choice,
+    fabric: fabric::FabricKind,
     /// Directory that contains gatewayd-sabotage and scripted-upstream [default: beside this program].
     #[arg(long)]
     bin_dir: Option<PathBuf>,
@@ -106,13 +106,13 @@ struct SelfTestArgs {
 
 fn main() -> ExitCode {
     let outcome = match Command::parse().what {
-        What::Run(args) => run(args),
-        What::Check { dir } => {
+        HarnessCommand::Run(args) => run(args),
+        HarnessCommand::Check { dir } => {
             let command = format!("tokligence-jepsen check {}", dir.display());
-            run::check_again(&dir, &command).and_then(|(verdict, text)| say(&text).map(|()| verdict))
+            run::recheck(&dir, &command).and_then(|(verdict, text)| print_text(&text).map(|()| verdict))
         }
-        What::SelfTest(args) => self_test(args),
-        What::List => say(&list()).map(|()| Verdict::Valid),
+        HarnessCommand::SelfTest(args) => self_test(args),
+        HarnessCommand::List => print_text(&list()).map(|()| Verdict::Valid),
     };
     match outcome {
         Ok(verdict) => ExitCode::from(verdict.exit_code()),
@@ -124,7 +124,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn say(text: &str) -> anyhow::Result<()> {
+fn print_text(text: &str) -> anyhow::Result<()> {
     Ok(std::io::stdout().write_all(text.as_bytes())?)
 }
 
@@ -149,14 +149,14 @@ fn run(args: RunArgs) -> anyhow::Result<Verdict> {
     let needs_proxies = !args.distance.nodes.is_zero();
     anyhow::ensure!(!needs_proxies || args.nodes > 1, "--distance nodes=.. requires --nodes 3 or 5");
     anyhow::ensure!(
-        !needs_proxies || args.fabric != fabric::Choice::Namespaces,
+        !needs_proxies || args.fabric != fabric::FabricKind::Namespaces,
         "--distance nodes=.. requires --fabric proxies"
     );
-    let skipped = if args.nodes > 1 && !needs_proxies { connected(args.fabric)? } else { None };
+    let skipped = if args.nodes > 1 && !needs_proxies { set_up_network(args.fabric)? } else { None };
     let plan = run::Plan { skipped, ..plan(args)? };
     let verdict = drive(&plan)?;
     let text = std::fs::read_to_string(plan.out.join("verdict.txt")).context("the verdict cannot be read")?;
-    say(&text)?;
+    print_text(&text)?;
     Ok(verdict)
 }
 
@@ -165,18 +165,18 @@ fn run(args: RunArgs) -> anyhow::Result<Verdict> {
 ///
 /// # Errors
 /// Returns an error if namespaces were explicitly requested and are unavailable.
-fn connected(choice: fabric::Choice) -> anyhow::Result<Option<(String, String)>> {
-    if choice == fabric::Choice::Proxies || fabric::is_inside() {
+fn set_up_network(choice: fabric::FabricKind) -> anyhow::Result<Option<(String, String)>> {
+    if choice == fabric::FabricKind::Proxies || fabric::is_inside() {
         return Ok(None);
     }
     let reason = fabric::enter();
-    anyhow::ensure!(choice == fabric::Choice::Auto, "no namespaces: {reason}");
+    anyhow::ensure!(choice == fabric::FabricKind::Auto, "no namespaces: {reason}");
     Ok(Some(("namespaces".to_owned(), format!("{reason}; TCP proxies instead"))))
 }
 
 /// Runs the sabotaged gateways one after another. The verdict is valid if every run had the expected result.
 fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
-    let skipped = connected(args.fabric)?;
+    let skipped = set_up_network(args.fabric)?;
     let bin_dir = bin_dir(args.bin_dir)?;
     let out = args.out.unwrap_or_else(|| PathBuf::from(format!("data/jepsen/self-test-{}", clock::wall_us())));
     let mut all = Verdict::Valid;
@@ -187,20 +187,20 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
         "there is no self-test of that name; these are: {names}"
     );
     for sabotage in selftest::SABOTAGES.iter().filter(chosen) {
-        let selftest::Seen::Run { nodes, time_s, seed, workload, nemesis, checker } = sabotage.seen else {
-            let selftest::Seen::Test(test) = sabotage.seen else { continue };
-            say(&format!("{:<16} {:<56} by simulation: {test}\n", sabotage.name, sabotage.about))?;
+        let selftest::Detection::Run { nodes, time_s, seed, workload, nemesis, checker } = sabotage.seen else {
+            let selftest::Detection::Test(test) = sabotage.seen else { continue };
+            print_text(&format!("{:<16} {:<56} by simulation: {test}\n", sabotage.name, sabotage.about))?;
             continue;
         };
         let plan = run::Plan {
             seed,
             nodes,
             time: Duration::from_secs(time_s),
-            workloads: workload::named(workload)?,
+            workloads: workload::parse_list(workload)?,
             nemesis: nemesis.to_owned(),
             distances: Distances::default(),
             tls: false,
-            binaries: db::Binaries::sabotaged(&bin_dir)?,
+            binaries: db::Binaries::with_sabotage(&bin_dir)?,
             sabotage: Some(sabotage.name.to_owned()),
             with_clocks: true,
             skipped: skipped.clone(),
@@ -213,9 +213,9 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
         let findings = report["findings"].as_array().cloned().unwrap_or_default();
         let invalid = findings.iter().filter(|one| one["verdict"] == "invalid" || one["verdict"] == "timing_miss");
         let invalid: Vec<String> = invalid.filter_map(|one| one["checker"].as_str().map(str::to_owned)).collect();
-        let (is_so, said) = selftest::judge(sabotage, checker, &invalid);
+        let (is_so, said) = selftest::evaluate(sabotage, checker, &invalid);
         let word = if is_so { "as it must" } else { "NOT AS IT MUST" };
-        say(&format!("{:<16} {:<56} {word}: {said}\n", sabotage.name, sabotage.about))?;
+        print_text(&format!("{:<16} {:<56} {word}: {said}\n", sabotage.name, sabotage.about))?;
         all = all.max(if is_so { Verdict::Valid } else { Verdict::Invalid });
     }
     Ok(all)
@@ -227,7 +227,7 @@ fn drive(plan: &run::Plan) -> anyhow::Result<Verdict> {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let bar = ProgressBar::new(plan.time.as_secs());
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} [{bar:40}] {pos}/{len} s {msg}")?);
-    say(&format!("seed {}, report in {}\n", plan.seed, plan.out.display()))?;
+    print_text(&format!("seed {}, report in {}\n", plan.seed, plan.out.display()))?;
     // Threads that spawn children must outlive them, because the kernel kills a child when its parent thread exits.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let verdict = runtime.block_on(async {
@@ -275,9 +275,10 @@ fn plan(args: RunArgs) -> anyhow::Result<run::Plan> {
         if args.tls { " --tls" } else { "" },
         if args.test_build { " --test-build" } else { "" },
     );
-    let binaries = if args.test_build { db::Binaries::sabotaged(&bin_dir)? } else { db::Binaries::in_dir(&bin_dir)? };
-    let is_upgraded = nemesis::named(&args.nemesis)?.iter().flatten().any(|nemesis| nemesis.name == "upgrade");
-    let mut workloads = workload::named(&args.workload)?;
+    let binaries =
+        if args.test_build { db::Binaries::with_sabotage(&bin_dir)? } else { db::Binaries::from_dir(&bin_dir)? };
+    let is_upgraded = nemesis::parse_lanes(&args.nemesis)?.iter().flatten().any(|nemesis| nemesis.name == "upgrade");
+    let mut workloads = workload::parse_list(&args.workload)?;
     if args.workload == "all" && is_upgraded && binaries.previous.is_some() {
         // The cluster starts on the previous build, which cannot create keys with sessions.
         workloads.retain(|workload| workload.name != "session");

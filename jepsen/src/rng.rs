@@ -5,12 +5,12 @@ use std::time::Duration;
 
 /// A deterministic stream of random numbers.
 #[derive(Clone, Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct Rng(u64);
 
-impl Chance {
+impl Rng {
     /// Creates the stream for a seed and a name. Each consumer has a separate stream, so an extra draw by one consumer
     /// does not affect the others.
-    pub(crate) fn of(seed: u64, name: &str) -> Self {
+    pub(crate) fn from_seed(seed: u64, name: &str) -> Self {
         let mut chance = Self(seed);
         for byte in name.bytes() {
             chance.0 = chance.next() ^ u64::from(byte);
@@ -28,7 +28,7 @@ impl Chance {
     }
 
     /// Returns a random number in `low..=high`.
-    pub(crate) fn within(&mut self, low: u64, high: u64) -> u64 {
+    pub(crate) fn range(&mut self, low: u64, high: u64) -> u64 {
         let span = high.saturating_sub(low).saturating_add(1);
         if span == 0 { self.next() } else { low + self.next() % span }
     }
@@ -40,19 +40,19 @@ impl Chance {
 
     /// Returns a random duration between `low` and `high` milliseconds.
     pub(crate) fn millis(&mut self, low: u64, high: u64) -> Duration {
-        Duration::from_millis(self.within(low, high))
+        Duration::from_millis(self.range(low, high))
     }
 
     /// Returns a random element of the slice, or `None` if the slice is empty.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         let last = u64::try_from(from.len()).ok()?.checked_sub(1)?;
-        from.get(usize::try_from(self.within(0, last)).ok()?)
+        from.get(usize::try_from(self.range(0, last)).ok()?)
     }
 
     /// Shuffles the items in place.
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
-            let other = self.within(0, last as u64);
+            let other = self.range(0, last as u64);
             items.swap(last, usize::try_from(other).unwrap_or(last));
         }
     }
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn a_seed_and_a_name_determine_the_stream() {
         let stream = |seed, name| {
-            let mut chance = Chance::of(seed, name);
+            let mut chance = Rng::from_seed(seed, name);
             (0..4).map(|_| chance.next()).collect::<Vec<_>>()
         };
         assert_eq!(stream(1, "a"), stream(1, "a"));
@@ -75,8 +75,8 @@ mod tests {
 
     #[test]
     fn draws_stay_within_their_bounds_and_reach_both_ends() {
-        let mut chance = Chance::of(7, "bounds");
-        let drawn: std::collections::BTreeSet<u64> = (0..200).map(|_| chance.within(3, 6)).collect();
+        let mut chance = Rng::from_seed(7, "bounds");
+        let drawn: std::collections::BTreeSet<u64> = (0..200).map(|_| chance.range(3, 6)).collect();
         assert_eq!(drawn, [3, 4, 5, 6].into());
         let mut items = [1, 2, 3, 4, 5];
         chance.shuffle(&mut items);

@@ -5,7 +5,7 @@
 
 /// The way in which a sabotage is detected.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum Detection {
     /// A run detects the sabotage through an invalid finding of a specific checker.
     Run {
         nodes: u64,
@@ -25,25 +25,25 @@ pub(crate) enum Seen {
 pub(crate) struct Sabotage {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
-    pub(crate) seen: Seen,
+    pub(crate) seen: Detection,
 }
 
 /// The sabotage name that selects the build without any defect.
-pub(crate) const NOTHING: &str = "nothing";
+pub(crate) const NO_SABOTAGE: &str = "nothing";
 
 const fn run(
     nodes: u64,
     time_s: u64,
     (workload, nemesis): (&'static str, &'static str),
     checker: &'static str,
-) -> Seen {
-    Seen::Run { nodes, time_s, seed: 6, workload, nemesis, checker }
+) -> Detection {
+    Detection::Run { nodes, time_s, seed: 6, workload, nemesis, checker }
 }
 
 /// All sabotages. In a self-test, every node's boot clock has a different offset, as on separate machines.
 pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
-        name: NOTHING,
+        name: NO_SABOTAGE,
         about: "the true rules",
         seen: run(3, 60, ("burst,capacity,register", "isolate-leader,transfer,power-loss"), ""),
     },
@@ -55,17 +55,17 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: "rule-b",
         about: "a holder does not look whether its lease has ended",
-        seen: Seen::Test("schedules::with_rule_b_off_a_cut_off_holder_admits_past_its_lease"),
+        seen: Detection::Test("schedules::with_rule_b_off_a_cut_off_holder_admits_past_its_lease"),
     },
     Sabotage {
         name: "rule-c",
         about: "a lease runs from the reply, not from the sending",
-        seen: Seen::Test("schedules::with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant"),
+        seen: Detection::Test("schedules::with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant"),
     },
     Sabotage {
         name: "rule-d",
         about: "units of an ended lease go back to the bucket",
-        seen: Seen::Test("schedules::with_rule_d_off_units_that_a_lost_holder_has_spent_are_spent_again"),
+        seen: Detection::Test("schedules::with_rule_d_off_units_that_a_lost_holder_has_spent_are_spent_again"),
     },
     Sabotage {
         name: "rule-e",
@@ -80,7 +80,7 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: "rule-g",
         about: "the clock is not read again before the request is written",
-        seen: Seen::Test("schedules::with_rule_g_off_a_stopped_process_writes_after_its_lease"),
+        seen: Detection::Test("schedules::with_rule_g_off_a_stopped_process_writes_after_its_lease"),
     },
     Sabotage {
         name: "rule-k",
@@ -126,10 +126,10 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
 
 /// Returns whether a run had the expected result, and a description of the result. `invalid` lists the run's safety
 /// violations and missed timing bounds.
-pub(crate) fn judge(sabotage: &Sabotage, checker: &str, invalid: &[String]) -> (bool, String) {
+pub(crate) fn evaluate(sabotage: &Sabotage, checker: &str, invalid: &[String]) -> (bool, String) {
     let named = invalid.iter().find(|name| name.starts_with(checker));
     let is_so = match sabotage.name {
-        NOTHING => invalid.is_empty(),
+        NO_SABOTAGE => invalid.is_empty(),
         _ => named.is_some(),
     };
     let said = match (named, invalid) {
@@ -148,10 +148,10 @@ mod tests {
     fn each_sabotage_is_caught_by_its_checker_and_the_real_build_passes() {
         let of = |name: &str| SABOTAGES.iter().find(|sabotage| sabotage.name == name).unwrap();
         let found = ["curve waves tokens".to_owned()];
-        assert!(judge(of("rule-a"), "curve", &found).0);
-        assert!(!judge(of("rule-f"), "curve refunds", &found).0);
-        assert!(!judge(of("rule-a"), "curve", &[]).0);
-        assert!(judge(of(NOTHING), "", &[]).0);
-        assert!(!judge(of(NOTHING), "", &found).0);
+        assert!(evaluate(of("rule-a"), "curve", &found).0);
+        assert!(!evaluate(of("rule-f"), "curve refunds", &found).0);
+        assert!(!evaluate(of("rule-a"), "curve", &[]).0);
+        assert!(evaluate(of(NO_SABOTAGE), "", &[]).0);
+        assert!(!evaluate(of(NO_SABOTAGE), "", &found).0);
     }
 }

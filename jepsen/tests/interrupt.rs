@@ -132,7 +132,7 @@ fn namespaced_runs_do_not_conflict_and_leave_no_namespace_device_or_process() {
     stand_in(&root, "gatewayd");
     stand_in(&root, "scripted-upstream");
     if !can_make_namespaces(&root) {
-        return;
+        return support::skip_without("network namespaces");
     }
     let own = namespaces(|id| id == std::process::id());
     let before = devices();

@@ -8,19 +8,19 @@ use admin::background::alerts;
 use admin::oidc::Issuers;
 use admin::{Admin, AdminKey, Capacity};
 use anyhow::Context;
-use api::Drained;
+use api::DrainOutcome;
 use batches::Batches;
 use config_loader::{Config, database_address, redis_address};
-use console::Door;
+use console::CookieAuth;
 use engine::admission::{Admission, Options};
-use engine::duplicate_instances::Doubles;
+use engine::duplicate_instances::DuplicateInstances;
 use engine::marketplace::Marketplace;
 use engine::metrics::Metrics;
 use engine::webhook::Webhook;
 use engine::{App, Arrival, Cores, Parts};
 use gateway_config::{Http, NodeId, Secret, Usage};
 use jobs::Jobs;
-use raft::config::ModelsFrom;
+use raft::config::ModelSource;
 use raft::group::Settings;
 use raft::{Group, Replica};
 use std::net::SocketAddr;
@@ -28,8 +28,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
-use store::usage::decisions::{KeptDecisions, keep_decisions};
-use store::usage::{Journal, JournalOptions, KeptDays, Shipper, keep_for};
+use store::usage::decisions::{DecisionRetention, start_decision_cleanup};
+use store::usage::{Journal, JournalOptions, RetentionDays, Shipper, start_retention};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -39,7 +39,7 @@ const DATABASE_WAIT: Duration = Duration::from_secs(5);
 
 /// The maximum time that the leadership transfer can take: 20 round trips at the largest supported distance (150 ms). After that, the other
 /// nodes hold an election.
-const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An assembled node that does not accept requests yet.
 pub(crate) struct Node {
@@ -47,23 +47,23 @@ pub(crate) struct Node {
     admin: Admin,
     batches: Batches,
     /// The authentication for the console.
-    door: Door,
+    door: CookieAuth,
     group: Group<Replica>,
     identity: Identity,
     journal: Journal,
     listener: TcpListener,
     http: Http,
-    kept: (KeptDays, KeptDecisions),
+    kept: (RetentionDays, DecisionRetention),
     responses_hours: u64,
     data: DataDir,
 }
 
 /// A node that is accepting requests.
-pub(crate) struct Serving {
+pub(crate) struct RunningNode {
     app: Arc<App>,
     address: SocketAddr,
     stop_accepting: CancellationToken,
-    server: JoinHandle<Drained>,
+    server: JoinHandle<DrainOutcome>,
     /// The task that runs batch requests, and the time that it may keep running after shutdown starts.
     lines: (JoinHandle<()>, Duration),
     identity: Identity,
@@ -87,27 +87,27 @@ impl Node {
         let metrics = Metrics::new(api.scheduling.priority_levels)?;
         let disk = raft::metrics::DiskTimes::new(metrics.registry())?;
         engine::metrics::job_status::register(metrics.registry(), jobs.clone())?;
-        let webhook = Webhook::of(&api.quotas).map_err(anyhow::Error::msg)?;
-        let replica = Replica::kept_in(data.path(), &jobs);
+        let webhook = Webhook::from_config(&api.quotas).map_err(anyhow::Error::msg)?;
+        let replica = Replica::with_data_dir(data.path(), &jobs);
         let effects = replica.effects();
-        let settings = disk.on(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
+        let settings = disk.instrument(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
         let group = start_group(settings, replica, raft.cluster.join, &identity, &data).await?;
         let issuers = trust_issuers(&api, &identity)?;
-        let doubles = Doubles::default();
-        doubles.set(Doubles::COPIED_DATA, data.was_copied());
+        let doubles = DuplicateInstances::default();
+        doubles.set(DuplicateInstances::COPIED_DATA, data.copy_warning());
         raft::metrics::register(metrics.registry(), &group)?;
-        admin::background::cluster_fencing::follow(identity.clone(), (*group).clone(), doubles.clone());
+        admin::background::cluster_fencing::start_job(identity.clone(), (*group).clone(), doubles.clone());
         let life = raft::incarnation::next(data.path()).context("failed to update the node's start counter")?;
         let file = data.path().join("prices.json");
         let prices = PriceBook::start(&api, identity.clone(), file, metrics.registry())?.await;
         // Models that were added earlier also have their limits in the ledger.
-        let (served, _) = api.with(&admin::added_models(data.path()));
+        let (served, _) = api.with_added(&admin::added_models(data.path()));
         let options = Options { data_dir: data.path().to_owned(), ..options(&raft, &served, life) };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
         start_limit_jobs(&capacity, &identity);
         let leader = capacity.leader().clone();
-        alerts::start(effects, journal.implausible(), leader, identity.clone(), webhook.clone());
+        alerts::start(effects, journal.subscribe_implausible(), leader, identity.clone(), webhook.clone());
         let marketplace = Marketplace::new(&api, identity.clone(), capacity.leader().clone(), data.path());
         let marketplace = marketplace.map_err(anyhow::Error::msg)?;
         marketplace.start(&jobs);
@@ -119,7 +119,7 @@ impl Node {
             journal: journal.clone(),
             board: capacity.clone(),
             circuits: capacity.circuits(&api.circuit),
-            answers: capacity.answers(data.path().join("answers"), &api.idempotency),
+            answers: capacity.idempotency_store(data.path().join("answers"), &api.idempotency),
             uploads: data.path().to_owned(),
             prices: prices.clone(),
             metrics: Arc::new(metrics),
@@ -129,17 +129,17 @@ impl Node {
         let app = App::new(&api, parts)?;
         app.renew_tokens();
         engine::replica_watch::start(&app, capacity.leader().clone());
-        app.caches.read().await;
+        app.caches.reload().await;
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
-        let admin_key = revealed("admin_key", &api.identity.admin_key)?;
+        let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);
         let admin = Admin::start(key, &api, app.clone(), capacity, prices, data.path()).await;
-        let admin = admin.with_models_of_files(raft.node.models == ModelsFrom::File).with_issuers(issuers);
+        let admin = admin.with_file_only_models(raft.node.models == ModelSource::File).with_issuers(issuers);
         Ok(Self {
             app,
             admin,
             batches,
-            door: Door::new(&admin_key),
+            door: CookieAuth::new(&admin_key),
             group,
             identity,
             journal,
@@ -166,7 +166,7 @@ impl Node {
     /// # Errors
     ///
     /// Returns an error if the node cannot start serving.
-    pub(crate) fn serve(self, cores: Cores) -> anyhow::Result<Serving> {
+    pub(crate) fn serve(self, cores: Cores) -> anyhow::Result<RunningNode> {
         let Self { app, admin, batches, door, group, identity, journal, listener, http, kept, responses_hours, data } =
             self;
         let address = listener.local_addr().context("failed to get the address of the HTTP listener")?;
@@ -175,9 +175,9 @@ impl Node {
         Shipper::new(journal, database.clone()).start(jobs);
         app.ship_findings();
         app.rejections.clone().start(jobs, database.clone());
-        keep_for(jobs, database.clone(), kept.0);
-        keep_decisions(jobs, database.clone(), kept.1);
-        store::conversations::keep_responses_for(jobs, database.clone(), responses_hours);
+        start_retention(jobs, database.clone(), kept.0);
+        start_decision_cleanup(jobs, database.clone(), kept.1);
+        store::conversations::start_response_cleanup(jobs, database.clone(), responses_hours);
         let stop_accepting = CancellationToken::new();
         let stopped = Box::pin(stop_accepting.clone().cancelled_owned());
         let lines = (batches.start(stop_accepting.clone()), Duration::from_millis(http.drain_timeout_ms));
@@ -194,7 +194,7 @@ impl Node {
             );
             api::serve(app, router, &http, listener, stopped, cores).await
         };
-        Ok(Serving {
+        Ok(RunningNode {
             app: of_traces,
             address,
             stop_accepting,
@@ -207,14 +207,14 @@ impl Node {
     }
 }
 
-impl Serving {
+impl RunningNode {
     /// Returns the address that the listener is bound to.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Waits until the node cannot continue, and returns the reason.
-    pub(crate) async fn ended(&mut self) -> String {
+    pub(crate) async fn wait_for_failure(&mut self) -> String {
         let mut fatal = self.group.fatal();
         tokio::select! {
             ended = &mut self.server => match ended {
@@ -227,7 +227,7 @@ impl Serving {
                     Ok(reason) => format!("this node has left the Raft group: {}", reason.as_deref().unwrap_or("unknown")),
                     Err(_) => "this node has left the Raft group".to_owned(),
                 };
-                self.data.room().await;
+                self.data.wait_for_space().await;
                 ended
             }
         }
@@ -239,7 +239,7 @@ impl Serving {
     /// stops accepting requests, lets running requests finish, ships their usage, and closes its components. Every wait
     /// has a timeout.
     pub(crate) async fn drain(mut self) {
-        self.hand_over().await;
+        self.transfer_leadership().await;
         self.stop_accepting.cancel();
         let (served, lines) = tokio::join!(&mut self.server, tokio::time::timeout(self.lines.1, &mut self.lines.0));
         if lines.is_err() {
@@ -248,8 +248,8 @@ impl Serving {
             );
         }
         match served {
-            Ok(Drained::Whole) => {}
-            Ok(Drained::Cut) => tracing::warn!(
+            Ok(DrainOutcome::Whole) => {}
+            Ok(DrainOutcome::Cut) => tracing::warn!(
                 "some requests were interrupted because they did not finish within `http.drain_timeout_ms`"
             ),
             Err(error) => tracing::error!(%error, "the HTTP listener failed"),
@@ -268,12 +268,12 @@ impl Serving {
             tracing::warn!("timed out while closing the database connections");
         }
         // The other nodes may have elected this node again.
-        self.hand_over().await;
+        self.transfer_leadership().await;
         self.group.shutdown().await;
     }
 
-    async fn hand_over(&self) {
-        match tokio::time::timeout(HAND_OVER_WAIT, self.group.hand_over()).await {
+    async fn transfer_leadership(&self) {
+        match tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, self.group.hand_over()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to transfer leadership; the other nodes will elect a new leader")
@@ -290,7 +290,7 @@ fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::R
     gateway_config::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
     for name in admin::SETTING_FILES {
         let path = data.path().join(name);
-        store::private_file::seal_anew(&path).with_context(|| path.display().to_string())?;
+        store::private_file::reencrypt(&path).with_context(|| path.display().to_string())?;
     }
     Ok(())
 }
@@ -309,7 +309,7 @@ async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Job
         jobs: jobs.clone(),
     })
     .await?;
-    if identity.while_up(identity.database().is_being_filled()).await.unwrap_or(false) {
+    if identity.while_up(identity.database().is_transfer_pending()).await.unwrap_or(false) {
         let name = identity.database().name();
         anyhow::bail!(
             "the move to database {name} is incomplete; wait for `gateway database move` to finish, or run it \
@@ -328,25 +328,25 @@ fn open_journal(usage: &Usage, node: NodeId, data: &DataDir) -> anyhow::Result<J
 
 /// Makes the key store accept tokens from the configured OIDC issuers.
 fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::Result<Issuers> {
-    let issuers = Issuers::of(&api.issuers).map_err(anyhow::Error::msg)?;
+    let issuers = Issuers::from_config(&api.issuers).map_err(anyhow::Error::msg)?;
     if !issuers.is_empty() {
-        identity.believe(Arc::new(issuers.clone()));
+        identity.set_token_verifier(Arc::new(issuers.clone()));
     }
     Ok(issuers)
 }
 
 /// Starts the jobs that keep the ledger's limits and quotas in sync with the key store.
 fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
-    capacity.keys().follow(identity);
-    capacity.keys().bring_changes(identity);
+    capacity.keys().start_invalidation(identity);
+    capacity.keys().start_outbox_relay(identity);
     capacity.quotas().start_jobs(identity);
 }
 
 /// Returns the retention limits for usage records and for scheduling decisions.
-fn retention(usage: &Usage) -> (KeptDays, KeptDecisions) {
+fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention) {
     (
-        KeptDays { rows: usage.retention_days, sums: usage.sums_retention_days },
-        KeptDecisions { days: usage.decisions_days, bytes: usage.decisions_max_mb.saturating_mul(1 << 20) },
+        RetentionDays { rows: usage.retention_days, sums: usage.sums_retention_days },
+        DecisionRetention { days: usage.decisions_days, bytes: usage.decisions_max_mb.saturating_mul(1 << 20) },
     )
 }
 
@@ -361,7 +361,9 @@ async fn start_group(
     let is_new_cluster = !data.path().join("raft").exists() && !is_joining;
     let group = Group::start(settings, replica).await?;
     if is_new_cluster {
-        admin::background::cluster_fencing::refuse_second(identity, &group).await.map_err(anyhow::Error::msg)?;
+        admin::background::cluster_fencing::reject_second_cluster(identity, &group)
+            .await
+            .map_err(anyhow::Error::msg)?;
     }
     Ok(group)
 }
@@ -371,11 +373,11 @@ fn options(raft: &raft::config::Config, api: &gateway_config::Config, life: u64)
         node: NodeId(raft.node.id),
         life,
         degraded_after: Duration::from_millis(raft.cluster.degraded_after_ms),
-        ..Options::of(api)
+        ..Options::from_config(api)
     }
 }
 
-fn revealed(name: &str, secret: &Secret) -> anyhow::Result<String> {
+fn reveal_secret(name: &str, secret: &Secret) -> anyhow::Result<String> {
     secret.reveal().map_err(|error| anyhow::anyhow!("identity.{name}: {error}"))
 }
 

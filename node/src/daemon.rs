@@ -16,7 +16,7 @@ use crate::compose::Node;
 use crate::man_pages;
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
-use config_loader::{Config, DEFAULT_FILE, Fault, FileArgs, Loaded};
+use config_loader::{Config, DEFAULT_FILE, Fault, FileArgs, LoadedConfig};
 use engine::{CoreThreads, Cores};
 use futures_util::future::LocalBoxFuture;
 use std::io::{Write, stderr, stdout};
@@ -24,21 +24,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// The exit code for a failed start, such as a port conflict, an invalid configuration or a locked data directory.
-const CANNOT_START: u8 = 2;
+const EXIT_START_FAILED: u8 = 2;
 
 /// The exit code of a node that started serving but did not shut down cleanly.
-const BROKE_OFF: u8 = 1;
+const EXIT_UNCLEAN: u8 = 1;
 
 /// Run the Tokligence Gateway server: one API for all your LLM providers, with rate limits and budgets.
 #[derive(Debug, Parser)]
 #[command(name = "gatewayd", version, arg_required_else_help = true)]
 pub struct Command {
     #[command(subcommand)]
-    run: Run,
+    run: DaemonCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Run {
+enum DaemonCommand {
     /// Start a local development gateway with generated keys and a built-in test model.
     Dev(dev::DevArgs),
     /// Start a gateway node from a configuration file.
@@ -48,7 +48,7 @@ enum Run {
     /// Print the default configuration or validate a configuration file.
     Config {
         #[command(subcommand)]
-        show: Show,
+        show: ConfigSubcommand,
     },
     /// Generate man pages for gatewayd.
     #[command(hide = true)]
@@ -59,7 +59,7 @@ enum Run {
 }
 
 #[derive(Debug, Subcommand)]
-enum Show {
+enum ConfigSubcommand {
     /// Print a configuration file that documents every key and its default value.
     Default,
     /// Validate the configuration and list each problem with its location. Exits with code 2 if there are errors.
@@ -80,20 +80,20 @@ struct Plan {
 pub fn main() -> ExitCode {
     forbid_crash_dumps();
     let outcome = match Command::parse().run {
-        Run::Config { show: Show::Default } => print(DEFAULT_FILE),
-        Run::Config { show: Show::Check(args) } => {
+        DaemonCommand::Config { show: ConfigSubcommand::Default } => print(DEFAULT_FILE),
+        DaemonCommand::Config { show: ConfigSubcommand::Check(args) } => {
             args.load().and_then(|loaded| check(&loaded)).and_then(|()| print("The configuration is valid.\n"))
         }
-        Run::Migrate(args) => migrate::run(&args),
-        Run::Man { dir } => {
+        DaemonCommand::Migrate(args) => migrate::run(&args),
+        DaemonCommand::Man { dir } => {
             let written = man_pages::write(Command::command(), &dir);
             written.map(|()| ExitCode::SUCCESS).map_err(|error| vec![format!("{}: {error}", dir.display())])
         }
-        Run::Serve(args) => args.load().and_then(|loaded| {
-            let data = DataDir::open(&loaded.config.raft.node.data_dir).map_err(one)?;
+        DaemonCommand::Serve(args) => args.load().and_then(|loaded| {
+            let data = DataDir::open(&loaded.config.raft.node.data_dir).map_err(format_error_chain)?;
             run(Plan { config: loaded.config, data, dev: None, files: Some(args) })
         }),
-        Run::Dev(args) => args.plan().and_then(run),
+        DaemonCommand::Dev(args) => args.plan().and_then(run),
     };
     let sentences = match outcome {
         Ok(code) => return code,
@@ -103,25 +103,25 @@ pub fn main() -> ExitCode {
         // If standard error is closed, there is nowhere to report the failure.
         let _ = writeln!(stderr(), "gatewayd: {sentence}");
     }
-    ExitCode::from(CANNOT_START)
+    ExitCode::from(EXIT_START_FAILED)
 }
 
 /// Checks the files that the configuration refers to, and warns about settings that are probably unintended.
-fn check(loaded: &Loaded) -> Result<(), Vec<String>> {
+fn check(loaded: &LoadedConfig) -> Result<(), Vec<String>> {
     let (faults, warnings) = config_loader::check_certificates(loaded);
-    for warning in warnings.into_iter().chain(loaded.advice()) {
+    for warning in warnings.into_iter().chain(loaded.warnings()) {
         // If standard error is closed, there is nowhere to report the warning.
         let _ = writeln!(stderr(), "gatewayd: warning: {warning}");
     }
-    if faults.is_empty() { Ok(()) } else { Err(sentences(faults)) }
+    if faults.is_empty() { Ok(()) } else { Err(fault_messages(faults)) }
 }
 
-fn sentences(faults: Vec<Fault>) -> Vec<String> {
+fn fault_messages(faults: Vec<Fault>) -> Vec<String> {
     faults.iter().map(Fault::to_string).collect()
 }
 
 /// Formats an error and its causes as one message, skipping causes that the message already includes.
-fn one(error: anyhow::Error) -> Vec<String> {
+fn format_error_chain(error: anyhow::Error) -> Vec<String> {
     let mut sentence = String::new();
     for said in error.chain().map(ToString::to_string).filter(|said| !said.is_empty()) {
         if sentence.is_empty() {
@@ -134,24 +134,24 @@ fn one(error: anyhow::Error) -> Vec<String> {
 }
 
 fn print(text: &str) -> Result<ExitCode, Vec<String>> {
-    stdout().write_all(text.as_bytes()).map(|()| ExitCode::SUCCESS).map_err(|error| one(error.into()))
+    stdout().write_all(text.as_bytes()).map(|()| ExitCode::SUCCESS).map_err(|error| format_error_chain(error.into()))
 }
 
 fn run(plan: Plan) -> Result<ExitCode, Vec<String>> {
-    log::start(&plan.config.log).map_err(one)?;
+    log::start(&plan.config.log).map_err(format_error_chain)?;
     // Two crypto providers are compiled in, so rustls cannot choose a default automatically.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let files_max = file_limit::raise_limit();
-    let threads = CoreThreads::start().context("failed to start the connection threads").map_err(one)?;
+    let threads = CoreThreads::start().context("failed to start the connection threads").map_err(format_error_chain)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("gatewayd")
         .build()
         .context("failed to start the async runtime")
-        .map_err(one)?;
+        .map_err(format_error_chain)?;
     // Boxing prevents tokio from compiling the whole future once for each of its blocking strategies.
     let serving: LocalBoxFuture<'_, anyhow::Result<ExitCode>> = Box::pin(serve(plan, files_max, threads.cores()));
-    let outcome = runtime.block_on(serving).map_err(one);
+    let outcome = runtime.block_on(serving).map_err(format_error_chain);
     drop(threads);
     // Leftover blocking work, such as I/O on a hung disk, must not keep a stopped node alive. This waits only for local
     // threads, so network distance does not matter.
@@ -166,9 +166,9 @@ fn run(plan: Plan) -> Result<ExitCode, Vec<String>> {
 /// Returns an error if the node cannot start. Later failures are reported through the exit code.
 async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::Result<ExitCode> {
     let jobs = jobs::Jobs::default();
-    let stop = signal::Stop::listen(plan.dev.is_some(), &jobs)?;
+    let stop = signal::ShutdownSignals::listen(plan.dev.is_some(), &jobs)?;
     let data_dir = plan.data.path().to_owned();
-    ready::Ready::clear(&data_dir);
+    ready::ReadyFile::clear(&data_dir);
     let node_id = plan.config.raft.node.id;
     let reload = plan.files.map(|files| reload::Reload::new(files, plan.config.clone()));
     let wanted = plan.config.api.http.max_connections;
@@ -180,7 +180,7 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
         reload.start(&jobs, node.admin());
     }
     let mut serving = node.serve(cores)?;
-    let ready = ready::Ready::write(&data_dir, serving.address(), node_id)?;
+    let ready = ready::ReadyFile::write(&data_dir, serving.address(), node_id)?;
     tracing::info!(address = %serving.address(), node_id, version = env!("CARGO_PKG_VERSION"), "serving");
     // This is a no-op if no supervisor is waiting for the notification.
     if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
@@ -199,27 +199,27 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
         banner.print(serving.address(), &key, &data_dir);
     }
     let broke_off = tokio::select! {
-        () = stop.first() => {
+        () = stop.wait_first() => {
             tracing::info!("shutting down; waiting for in-flight requests to finish");
             false
         }
-        cause = serving.ended() => {
+        cause = serving.wait_for_failure() => {
             tracing::error!(cause, "the node is exiting because of a fatal error");
             true
         }
     };
     ready.remove();
     if broke_off {
-        return Ok(ExitCode::from(BROKE_OFF));
+        return Ok(ExitCode::from(EXIT_UNCLEAN));
     }
     tokio::select! {
         () = serving.drain() => {
             tracing::info!("stopped");
             Ok(ExitCode::SUCCESS)
         }
-        () = stop.second() => {
+        () = stop.wait_second() => {
             tracing::warn!("received a second signal; exiting immediately");
-            Ok(ExitCode::from(BROKE_OFF))
+            Ok(ExitCode::from(EXIT_UNCLEAN))
         }
     }
 }
@@ -246,7 +246,10 @@ mod tests {
     fn each_cause_is_printed_once() {
         let refused = || std::io::Error::other("connection refused");
         let twice = anyhow::Error::new(refused()).context("cannot open the database a: connection refused");
-        assert_eq!(one(twice), ["cannot open the database a: connection refused"]);
-        assert_eq!(one(anyhow::Error::new(refused()).context("no database")), ["no database: connection refused"]);
+        assert_eq!(format_error_chain(twice), ["cannot open the database a: connection refused"]);
+        assert_eq!(
+            format_error_chain(anyhow::Error::new(refused()).context("no database")),
+            ["no database: connection refused"]
+        );
     }
 }

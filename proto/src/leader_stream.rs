@@ -1,17 +1,17 @@
 //! Protobuf conversions for the messages between a node and the leader.
 
-use crate::report::{caller_amounts_from, caller_amounts_to};
+use crate::report::{decode_caller_amounts, encode_caller_amounts};
 use crate::{DecodeError, malformed, peer, required};
 use ledger::entry::{
-    Backlog, CallerSliceRequest, Contact, LeaderDecision, LeaseRequest, PoolReply, QueuedRequest, Reply, Request,
+    Backlog, CallerSliceRequest, LeaderDecision, LeaseRequest, NodeMessage, PoolReply, QueuedRequest, Reply, Request,
     SliceRecall,
 };
 use ledger::model::{Epoch, PoolId, Priority, Spend, Windows};
-use ledger::time::{Boot, Stamp};
+use ledger::time::{BootTime, Stamp};
 use std::sync::Arc;
 
-impl From<&Contact> for peer::Contact {
-    fn from(contact: &Contact) -> Self {
+impl From<&NodeMessage> for peer::Contact {
+    fn from(contact: &NodeMessage) -> Self {
         Self {
             who: Some((&contact.who).into()),
             number: contact.number,
@@ -29,14 +29,14 @@ impl From<&Contact> for peer::Contact {
     }
 }
 
-impl TryFrom<peer::Contact> for Contact {
+impl TryFrom<peer::Contact> for NodeMessage {
     type Error = DecodeError;
 
     fn try_from(contact: peer::Contact) -> Result<Self, DecodeError> {
         Ok(Self {
             who: required(contact.who, "who made contact")?.into(),
             number: contact.number,
-            sent: Boot(contact.sent_us),
+            sent: BootTime(contact.sent_us),
             windows: Windows { day: contact.day, month: contact.month, quarter: contact.quarter },
             report: required(contact.report, "the report of a contact")?.into(),
             queued: contact.queued.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
@@ -50,7 +50,7 @@ impl TryFrom<peer::Contact> for Contact {
 
 impl From<&CallerSliceRequest> for peer::CallerSliceRequest {
     fn from(queued: &CallerSliceRequest) -> Self {
-        let (tokens, amounts) = caller_amounts_to(queued.amounts);
+        let (tokens, amounts) = encode_caller_amounts(queued.amounts);
         Self { seq: queued.seq, tokens, tenants: queued.tenants.iter().map(Into::into).collect(), amounts }
     }
 }
@@ -61,7 +61,7 @@ impl TryFrom<peer::CallerSliceRequest> for CallerSliceRequest {
     fn try_from(queued: peer::CallerSliceRequest) -> Result<Self, DecodeError> {
         Ok(Self {
             seq: queued.seq,
-            amounts: caller_amounts_from(queued.tokens, queued.amounts),
+            amounts: decode_caller_amounts(queued.tokens, queued.amounts),
             tenants: queued.tenants.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
         })
     }
@@ -131,7 +131,7 @@ impl From<&Reply> for peer::Reply {
             who: Some((&reply.who).into()),
             answers_to: reply.answers_to.map(|(number, sent)| peer::Answered { number, sent_us: sent.0 }),
             pools: reply.pools.iter().map(Into::into).collect(),
-            decisions: reply.decisions.iter().map(|(seq, decision)| decision_to(*seq, decision)).collect(),
+            decisions: reply.decisions.iter().map(|(seq, decision)| encode_decision(*seq, decision)).collect(),
             recall: reply.recall.number,
             recalled: reply.recall.scopes.iter().map(Into::into).collect(),
         }
@@ -147,9 +147,9 @@ impl TryFrom<peer::Reply> for Reply {
             index: reply.index,
             stamp: Stamp(reply.stamp_us),
             who: required(reply.who, "whom a reply is for")?.into(),
-            answers_to: reply.answers_to.map(|answered| (answered.number, Boot(answered.sent_us))),
+            answers_to: reply.answers_to.map(|answered| (answered.number, BootTime(answered.sent_us))),
             pools: reply.pools.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            decisions: reply.decisions.into_iter().map(decision_from).collect::<Result<_, _>>()?,
+            decisions: reply.decisions.into_iter().map(decode_decision).collect::<Result<_, _>>()?,
             recall: SliceRecall {
                 number: reply.recall,
                 scopes: reply.recalled.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
@@ -200,7 +200,7 @@ impl TryFrom<peer::PoolReply> for PoolReply {
     }
 }
 
-fn decision_to(seq: u64, decision: &LeaderDecision) -> peer::LeaderDecision {
+fn encode_decision(seq: u64, decision: &LeaderDecision) -> peer::LeaderDecision {
     let decision = match decision {
         LeaderDecision::Granted { epoch, hold, position, aged } => {
             peer::leader_decision::Decision::Granted(peer::Granted {
@@ -222,7 +222,7 @@ fn decision_to(seq: u64, decision: &LeaderDecision) -> peer::LeaderDecision {
     peer::LeaderDecision { seq, decision: Some(decision) }
 }
 
-fn decision_from(decision: peer::LeaderDecision) -> Result<(u64, LeaderDecision), DecodeError> {
+fn decode_decision(decision: peer::LeaderDecision) -> Result<(u64, LeaderDecision), DecodeError> {
     let seq = decision.seq;
     let found = match decision.decision.ok_or(DecodeError::UnknownEvent)? {
         peer::leader_decision::Decision::Granted(granted) => LeaderDecision::Granted {

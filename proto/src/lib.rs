@@ -28,7 +28,7 @@ use prost::Message;
 const VERSION: u8 = 1;
 
 /// The length in bytes of the envelope header, which contains the version and the CRC.
-const HEAD: usize = 5;
+const HEADER_BYTES: usize = 5;
 
 /// Encodes an entry in the log format. Equal entries produce equal bytes.
 ///
@@ -36,16 +36,16 @@ const HEAD: usize = 5;
 /// endian), and the protobuf message `tokligence.ledger.v1.Entry`.
 pub fn encode(entry: &ledger::entry::Entry) -> Vec<u8> {
     let message = pb::Entry::from(entry);
-    let mut bytes = Vec::with_capacity(HEAD + message.encoded_len());
+    let mut bytes = Vec::with_capacity(HEADER_BYTES + message.encoded_len());
     bytes.extend_from_slice(&[VERSION, 0, 0, 0, 0]);
     message.encode(&mut bytes).expect("a Vec has room for any message");
-    let sum = crc32fast::hash(&bytes[HEAD..]);
-    bytes[1..HEAD].copy_from_slice(&sum.to_le_bytes());
+    let sum = crc32fast::hash(&bytes[HEADER_BYTES..]);
+    bytes[1..HEADER_BYTES].copy_from_slice(&sum.to_le_bytes());
     bytes
 }
 
 /// Returns the number of bytes that an operation adds to an encoded entry.
-pub fn length_of(op: &ledger::entry::Op) -> usize {
+pub fn encoded_len(op: &ledger::entry::Op) -> usize {
     let length = pb::Op::from(op).encoded_len();
     1 + prost::length_delimiter_len(length) + length
 }

@@ -53,7 +53,7 @@ impl From<&TenantLimits> for pb::TenantLimits {
             tokens: limits.tokens.as_ref().map(Into::into),
             concurrent: limits.concurrent,
             tokens_per_day: day_tokens(limits),
-            quotas: quotas.map(|(kind, limit)| quota(kind, limit)).collect(),
+            quotas: quotas.map(|(kind, limit)| encode_quota(kind, limit)).collect(),
             input_tokens: limits.input_tokens.as_ref().map(Into::into),
             output_tokens: limits.output_tokens.as_ref().map(Into::into),
             clock: limits.clock.map(|clock| pb::LocalClock { ahead: clock.ahead.into(), since: clock.since }),
@@ -66,7 +66,7 @@ fn day_tokens(limits: &TenantLimits) -> Option<u64> {
     limits.quotas.get(QuotaWindow::Day.tokens()).filter(|limit| !limit.soft).map(|limit| limit.most)
 }
 
-fn quota(kind: QuotaKind, limit: QuotaLimit) -> pb::Quota {
+fn encode_quota(kind: QuotaKind, limit: QuotaLimit) -> pb::Quota {
     pb::Quota { kind: pb::QuotaKind::from(kind).into(), most: limit.most, soft: limit.soft }
 }
 
@@ -78,7 +78,7 @@ impl From<QuotaKind> for pb::QuotaKind {
 }
 
 /// Decodes a quota kind. An unrecognized value was written by a newer version.
-pub(crate) fn quota_kind(kind: i32) -> Result<QuotaKind, DecodeError> {
+pub(crate) fn decode_quota_kind(kind: i32) -> Result<QuotaKind, DecodeError> {
     let number = usize::try_from(kind).map_err(|_| DecodeError::UnknownEvent)?;
     let place = number.checked_sub(1).ok_or_else(|| malformed("a quota's kind is missing"))?;
     QuotaKind::ALL.get(place).copied().ok_or(DecodeError::UnknownEvent)
@@ -95,7 +95,7 @@ impl From<DegradedMode> for pb::DegradedMode {
 }
 
 /// Decodes a degraded mode. An unrecognized value was written by a newer version.
-pub(crate) fn degraded_mode(mode: i32) -> Result<DegradedMode, DecodeError> {
+pub(crate) fn decode_degraded_mode(mode: i32) -> Result<DegradedMode, DecodeError> {
     match pb::DegradedMode::try_from(mode).map_err(|_| DecodeError::UnknownEvent)? {
         pb::DegradedMode::Unspecified => Err(malformed("a degraded mode is missing")),
         pb::DegradedMode::FailClosed => Ok(DegradedMode::FailClosed),
@@ -104,10 +104,10 @@ pub(crate) fn degraded_mode(mode: i32) -> Result<DegradedMode, DecodeError> {
     }
 }
 
-fn quotas(tokens_per_day: Option<u64>, others: Vec<pb::Quota>) -> Result<Quotas, DecodeError> {
+fn decode_quotas(tokens_per_day: Option<u64>, others: Vec<pb::Quota>) -> Result<Quotas, DecodeError> {
     let mut quotas = Quotas::default().with(QuotaWindow::Day.tokens(), tokens_per_day.map(QuotaLimit::hard));
     for quota in others {
-        let kind = quota_kind(quota.kind)?;
+        let kind = decode_quota_kind(quota.kind)?;
         if quotas.get(kind).is_some() {
             return Err(malformed("a tenant has two quotas of one kind"));
         }
@@ -126,15 +126,15 @@ impl TryFrom<pb::TenantLimits> for TenantLimits {
             requests: limits.requests.map(Into::into),
             tokens: limits.tokens.map(Into::into),
             concurrent: limits.concurrent,
-            quotas: quotas(limits.tokens_per_day, limits.quotas)?,
+            quotas: decode_quotas(limits.tokens_per_day, limits.quotas)?,
             input_tokens: limits.input_tokens.map(Into::into),
             output_tokens: limits.output_tokens.map(Into::into),
-            clock: limits.clock.map(clock).transpose()?,
+            clock: limits.clock.map(decode_clock).transpose()?,
         })
     }
 }
 
-fn clock(clock: pb::LocalClock) -> Result<LocalClock, DecodeError> {
+fn decode_clock(clock: pb::LocalClock) -> Result<LocalClock, DecodeError> {
     let ahead = i16::try_from(clock.ahead).map_err(|_| malformed("a clock is too far from UTC"))?;
     Ok(LocalClock { ahead, since: clock.since })
 }
@@ -201,11 +201,11 @@ mod tests {
     #[test]
     fn a_tenant_has_at_most_one_quota_of_a_kind() {
         let quota = |kind| pb::Quota { kind, most: 1, soft: true };
-        assert!(quotas(Some(1), vec![quota(2), quota(3), quota(4)]).is_ok());
+        assert!(decode_quotas(Some(1), vec![quota(2), quota(3), quota(4)]).is_ok());
         for (first, others) in [(Some(1), vec![quota(1)]), (None, vec![quota(2), quota(2)]), (None, vec![quota(0)])] {
-            assert!(matches!(quotas(first, others), Err(DecodeError::Malformed(_))));
+            assert!(matches!(decode_quotas(first, others), Err(DecodeError::Malformed(_))));
         }
-        assert_eq!(quotas(None, vec![quota(16)]), Err(DecodeError::UnknownEvent));
+        assert_eq!(decode_quotas(None, vec![quota(16)]), Err(DecodeError::UnknownEvent));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Protobuf conversions for entries and their operations.
 
-use crate::limits::{degraded_mode, quota_kind};
+use crate::limits::{decode_degraded_mode, decode_quota_kind};
 use crate::pb::{self, op::Kind};
-use crate::report::{caller_amounts_from, caller_amounts_to};
+use crate::report::{decode_caller_amounts, encode_caller_amounts};
 use crate::{DecodeError, malformed, required};
 use ledger::entry::{Entry, LeaseId, Op, ProbeId, ProviderReport, ReplicaId, SessionStart};
 use ledger::model::{CircuitLimits, Credential, FirewallRules, Incarnation, ModelList, NodeId, PoolId, Spend, Tenants};
@@ -57,9 +57,11 @@ impl From<&Op> for pb::Op {
             Op::Grant { who, pool, amounts } => {
                 Kind::Grant(pb::Grant { who: Some(who.into()), pool: pool.0, amounts: Some(amounts.into()) })
             }
-            Op::Reserve { who, seq, pool, spend, tenants } => Kind::Reserve(reserve(who, *seq, *pool, spend, tenants)),
+            Op::Reserve { who, seq, pool, spend, tenants } => {
+                Kind::Reserve(encode_reserve(who, *seq, *pool, spend, tenants))
+            }
             Op::Place { who, seq, pool, spend, tenants, replica, need } => Kind::Place(pb::Place {
-                reserve: Some(reserve(who, *seq, *pool, spend, tenants)),
+                reserve: Some(encode_reserve(who, *seq, *pool, spend, tenants)),
                 replica: replica.0,
                 need: Some((&**need).into()),
             }),
@@ -67,7 +69,7 @@ impl From<&Op> for pb::Op {
                 Kind::Replicas(pb::Replicas { pool: pool.as_ref().to_owned(), change: Some(change.into()) })
             }
             Op::Lend { who, seq, amounts, tenants } => {
-                let (tokens, amounts) = caller_amounts_to(*amounts);
+                let (tokens, amounts) = encode_caller_amounts(*amounts);
                 let tenants = tenants.iter().map(Into::into).collect();
                 Kind::Lend(pb::Lend { who: Some(who.into()), seq: *seq, tokens, tenants, amounts })
             }
@@ -245,7 +247,7 @@ impl TryFrom<pb::Op> for Op {
             Kind::Lend(op) => Op::Lend {
                 who: required(op.who, "the holder of a slice")?.into(),
                 seq: op.seq,
-                amounts: caller_amounts_from(op.tokens, op.amounts),
+                amounts: decode_caller_amounts(op.tokens, op.amounts),
                 tenants: op.tenants.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             },
             Kind::Correct(op) => Op::Correct {
@@ -256,18 +258,20 @@ impl TryFrom<pb::Op> for Op {
             },
             Kind::RollDay(op) => Op::RollDay { day: op.day },
             Kind::Checkpoint(pb::Checkpoint {}) => Op::Checkpoint,
-            Kind::Revoke(op) => Op::Revoke { credential: credential(op.hash, op.scope)?, until_day: op.until_day },
+            Kind::Revoke(op) => {
+                Op::Revoke { credential: decode_credential(op.hash, op.scope)?, until_day: op.until_day }
+            }
             Kind::RollMonth(op) => Op::RollMonth { month: op.month },
             Kind::RollQuarter(op) => Op::RollQuarter { quarter: op.quarter },
             Kind::RepriceQuota(op) => Op::RepriceQuota {
                 limits: required(op.limits, "the limits of a tenant")?.try_into()?,
-                kind: quota_kind(op.kind)?,
+                kind: decode_quota_kind(op.kind)?,
                 window: op.window,
                 delta: op.delta,
             },
             Kind::AdjustQuota(op) => Op::AdjustQuota {
                 limits: required(op.limits, "the limits of a tenant")?.try_into()?,
-                kind: quota_kind(op.kind)?,
+                kind: decode_quota_kind(op.kind)?,
                 delta: op.delta,
                 by: op.by.into(),
             },
@@ -275,7 +279,7 @@ impl TryFrom<pb::Op> for Op {
             Kind::Finalize(op) => Op::Finalize { level: op.level },
             Kind::SetMode(op) => Op::SetMode {
                 pool: op.pool.into(),
-                mode: degraded_mode(op.mode)?,
+                mode: decode_degraded_mode(op.mode)?,
                 share_percent: u8::try_from(op.share_percent).map_err(|_| malformed("a share is above 255 percent"))?,
                 owners: op.owners.into_iter().map(NodeId).collect(),
             },
@@ -293,13 +297,13 @@ impl TryFrom<pb::Op> for Op {
             },
             Kind::SetCircuit(op) => Op::SetCircuit { target: op.target.into(), open: op.open, by: op.by.into() },
             Kind::Claim(op) => Op::Claim {
-                key: sixteen(op.key)?,
+                key: decode_id(op.key)?,
                 node: NodeId(op.node),
-                request: sixteen(op.request)?,
-                asked: sixteen(op.asked)?,
+                request: decode_id(op.request)?,
+                asked: decode_id(op.asked)?,
                 ttl_us: op.ttl_us,
             },
-            Kind::Release(op) => Op::Release { key: sixteen(op.key)?, request: sixteen(op.request)? },
+            Kind::Release(op) => Op::Release { key: decode_id(op.key)?, request: decode_id(op.request)? },
             Kind::Drain(op) => Op::Drain { node: NodeId(op.node), on: op.on, by: op.by.into() },
             Kind::Fence(op) => {
                 Op::Fence { node: NodeId(op.node), incarnation: Incarnation(op.incarnation), by: op.by.into() }
@@ -313,7 +317,7 @@ impl TryFrom<pb::Op> for Op {
                     cost_nano_usd: op.cost_nano_usd,
                     per_day: op.per_day,
                     wall_us: op.wall_us,
-                    key: sixteen(op.key)?,
+                    key: decode_id(op.key)?,
                 },
             },
             Kind::ChangeSession(op) => Op::ChangeSession {
@@ -325,7 +329,7 @@ impl TryFrom<pb::Op> for Op {
             },
             Kind::Exhausted(op) => Op::Exhausted {
                 scope: required(op.scope, "whose quota is exhausted")?.try_into()?,
-                kind: quota_kind(op.kind)?,
+                kind: decode_quota_kind(op.kind)?,
             },
             Kind::SetFirewall(op) => {
                 let hash = op.hash.try_into().map_err(|_| malformed("the hash of rules does not have 32 bytes"))?;
@@ -351,7 +355,7 @@ impl TryFrom<pb::Op> for Op {
     }
 }
 
-fn reserve(who: &LeaseId, seq: u64, pool: PoolId, spend: &Spend, tenants: &Tenants) -> pb::Reserve {
+fn encode_reserve(who: &LeaseId, seq: u64, pool: PoolId, spend: &Spend, tenants: &Tenants) -> pb::Reserve {
     pb::Reserve {
         who: Some(who.into()),
         seq,
@@ -376,11 +380,11 @@ impl From<pb::ProbeId> for ProbeId {
     }
 }
 
-fn sixteen(bytes: Vec<u8>) -> Result<[u8; 16], DecodeError> {
+fn decode_id(bytes: Vec<u8>) -> Result<[u8; 16], DecodeError> {
     bytes.try_into().map_err(|_| malformed("a hash or an id does not have 16 bytes"))
 }
 
-fn credential(hash: Option<Vec<u8>>, scope: Option<pb::Scope>) -> Result<Credential, DecodeError> {
+fn decode_credential(hash: Option<Vec<u8>>, scope: Option<pb::Scope>) -> Result<Credential, DecodeError> {
     match (hash, scope) {
         (Some(hash), None) => {
             let hash = hash.try_into().map_err(|_| malformed("a key's hash does not have 32 bytes"))?;
@@ -398,10 +402,10 @@ mod tests {
     #[test]
     fn a_revocation_names_one_credential_of_the_right_length() {
         let scope = || Some(pb::Scope { kind: 1, id: vec![7; 16] });
-        assert!(credential(Some(vec![1; 32]), None).is_ok());
-        assert!(credential(None, scope()).is_ok());
+        assert!(decode_credential(Some(vec![1; 32]), None).is_ok());
+        assert!(decode_credential(None, scope()).is_ok());
         for (hash, scope) in [(None, None), (Some(vec![1; 32]), scope()), (Some(vec![1; 31]), None)] {
-            assert!(matches!(credential(hash, scope), Err(DecodeError::Malformed(_))));
+            assert!(matches!(decode_credential(hash, scope), Err(DecodeError::Malformed(_))));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{DecodeError, peer, required};
 use ledger::entry::{Hold, Outcome, ReplicaId, Retry};
-use ledger::model::{Counted, Dimension, Epoch, Incarnation, PoolId, QuotaKind, Windows};
+use ledger::model::{CountedQuotas, Dimension, Epoch, Incarnation, PoolId, QuotaKind, Windows};
 use ledger::time::Stamp;
 use peer::outcome::Kind;
 use peer::retry::When;
@@ -80,7 +80,7 @@ impl TryFrom<peer::Hold> for Hold {
             budget_left: hold.budget_left,
             session_left: [hold.session_cost_left, hold.session_tokens_left],
             slot: hold.slot,
-            counted: Counted {
+            counted: CountedQuotas {
                 windows: Windows { day: hold.day, month: hold.month, quarter: hold.quarter },
                 quotas: hold.quotas,
             },
@@ -96,7 +96,7 @@ impl From<Dimension> for peer::Dimension {
             Dimension::Tokens => Self::Tokens,
             Dimension::Requests => Self::Requests,
             Dimension::Concurrent => Self::Concurrent,
-            Dimension::Quota(kind) => QUOTAS[usize::from(kind.number())],
+            Dimension::Quota(kind) => QUOTA_DIMENSIONS[usize::from(kind.number())],
             Dimension::InputTokens => Self::InputTokens,
             Dimension::OutputTokens => Self::OutputTokens,
         }
@@ -105,7 +105,7 @@ impl From<Dimension> for peer::Dimension {
 
 /// The quota dimensions, indexed by quota kind number. Their protobuf values are not contiguous, because two other
 /// limits lie between them.
-const QUOTAS: [peer::Dimension; QuotaKind::ALL.len()] = [
+const QUOTA_DIMENSIONS: [peer::Dimension; QuotaKind::ALL.len()] = [
     peer::Dimension::TokensPerDay,
     peer::Dimension::TokensPerMonth,
     peer::Dimension::CostPerDay,
@@ -135,8 +135,10 @@ impl TryFrom<peer::Dimension> for Dimension {
             peer::Dimension::InputTokens => Self::InputTokens,
             peer::Dimension::OutputTokens => Self::OutputTokens,
             quota => {
-                let kind =
-                    QuotaKind::ALL.into_iter().zip(QUOTAS).find_map(|(kind, known)| (known == quota).then_some(kind));
+                let kind = QuotaKind::ALL
+                    .into_iter()
+                    .zip(QUOTA_DIMENSIONS)
+                    .find_map(|(kind, known)| (known == quota).then_some(kind));
                 Self::Quota(kind.ok_or(DecodeError::UnknownEvent)?)
             }
         })

@@ -2,7 +2,9 @@
 
 use crate::pb::{self, replica_check::Found, replicas::Change};
 use crate::{DecodeError, malformed, required};
-use ledger::entry::{Guarantee, Prefix, Reading, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaTerms};
+use ledger::entry::{
+    EngineMetrics, Guarantee, Prefix, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaSettings,
+};
 use ledger::time::Stamp;
 
 impl From<&ReplicaNeed> for pb::ReplicaNeed {
@@ -48,7 +50,7 @@ impl From<&ReplicaChange> for Change {
                 began_us: check.began.0,
                 ended: check.ended,
                 found: Some(match check.found {
-                    Ok(Reading { slots, kv_tokens, running, waiting, kv_used }) => {
+                    Ok(EngineMetrics { slots, kv_tokens, running, waiting, kv_used }) => {
                         Found::Reading(pb::Reading { slots, kv_tokens, running, waiting, kv_used })
                     }
                     Err(ref problem) => Found::Problem(problem.to_string()),
@@ -72,7 +74,7 @@ impl TryFrom<Change> for ReplicaChange {
         let percent = |percent: u32| u8::try_from(percent).map_err(|_| malformed("a part is above 255 percent"));
         Ok(match change {
             Change::Found(found) => Self::Found {
-                terms: ReplicaTerms {
+                terms: ReplicaSettings {
                     kv_percent: percent(found.kv_percent)?,
                     prompt_tokens_per_sec: found.prompt_tokens_per_sec,
                     wait_aim_us: found.wait_aim_us,
@@ -86,7 +88,7 @@ impl TryFrom<Change> for ReplicaChange {
                 ended: check.ended,
                 found: match check.found.ok_or(DecodeError::UnknownEvent)? {
                     Found::Reading(pb::Reading { slots, kv_tokens, running, waiting, kv_used }) => {
-                        Ok(Reading { slots, kv_tokens, running, waiting, kv_used })
+                        Ok(EngineMetrics { slots, kv_tokens, running, waiting, kv_used })
                     }
                     Found::Problem(problem) => Err(problem.into()),
                 },
@@ -112,13 +114,14 @@ mod tests {
     fn replica_data_round_trips() {
         let team = Scope { kind: ScopeKind::Team, id: [7; 16] };
         let replica = ReplicaId(3);
-        let terms = ReplicaTerms { kv_percent: 90, prompt_tokens_per_sec: 4, wait_aim_us: 5 };
-        let reading = Reading { slots: Some(1), kv_tokens: Some(2), running: Some(0), waiting: 4, kv_used: Some(5) };
+        let terms = ReplicaSettings { kv_percent: 90, prompt_tokens_per_sec: 4, wait_aim_us: 5 };
+        let reading =
+            EngineMetrics { slots: Some(1), kv_tokens: Some(2), running: Some(0), waiting: 4, kv_used: Some(5) };
         let checked = |found| ReplicaChange::Checked(ReplicaCheck { replica, found, began: Stamp(8), ended: 9 });
         let changes = [
             ReplicaChange::Found { terms, addresses: vec!["a:1".into()], problem: Some("late".into()) },
             checked(Ok(reading)),
-            checked(Ok(Reading::default())),
+            checked(Ok(EngineMetrics::default())),
             checked(Err("gone".into())),
             ReplicaChange::Wanted { replicas: 2, waiting: 70 },
             ReplicaChange::Guarantee(Guarantee { team, percent: 50, from_quarter: 1, until_quarter: u64::MAX }),

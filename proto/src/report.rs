@@ -1,7 +1,7 @@
 //! Protobuf conversions for node reports.
 
 use crate::pb;
-use ledger::entry::{Amounts, End, LeaseId, PoolReport, RateReport, Refund, Report, SliceReduction};
+use ledger::entry::{Amounts, LeaseId, PoolReport, RateReport, Refund, Report, ReservationEnd, SliceReduction};
 use ledger::model::{CallerAmounts, Epoch, Incarnation, NodeId, PoolId, Spend};
 
 impl From<&LeaseId> for pb::LeaseId {
@@ -49,11 +49,11 @@ impl From<pb::CallerAmounts> for CallerAmounts {
 /// Encodes caller amounts, using the plain token field if there are only tokens.
 ///
 /// Nodes of earlier releases support only tokens, and receive no other amounts in a cluster that includes such nodes.
-pub(crate) fn caller_amounts_to(amounts: CallerAmounts) -> (u64, Option<pb::CallerAmounts>) {
-    if amounts.is_of_tokens() { (amounts.spend.tokens, None) } else { (0, Some((&amounts).into())) }
+pub(crate) fn encode_caller_amounts(amounts: CallerAmounts) -> (u64, Option<pb::CallerAmounts>) {
+    if amounts.is_tokens_only() { (amounts.spend.tokens, None) } else { (0, Some((&amounts).into())) }
 }
 
-pub(crate) fn caller_amounts_from(tokens: u64, amounts: Option<pb::CallerAmounts>) -> CallerAmounts {
+pub(crate) fn decode_caller_amounts(tokens: u64, amounts: Option<pb::CallerAmounts>) -> CallerAmounts {
     amounts.map_or(CallerAmounts::tokens(tokens), Into::into)
 }
 
@@ -85,14 +85,14 @@ impl From<pb::Report> for Report {
 
 impl From<&SliceReduction> for pb::SliceReduction {
     fn from(lowered: &SliceReduction) -> Self {
-        let (tokens, amounts) = caller_amounts_to(lowered.amounts);
+        let (tokens, amounts) = encode_caller_amounts(lowered.amounts);
         Self { seq: lowered.seq, tokens, amounts, overrun: lowered.overrun }
     }
 }
 
 impl From<pb::SliceReduction> for SliceReduction {
     fn from(lowered: pb::SliceReduction) -> Self {
-        let amounts = caller_amounts_from(lowered.tokens, lowered.amounts);
+        let amounts = decode_caller_amounts(lowered.tokens, lowered.amounts);
         Self { seq: lowered.seq, amounts, overrun: lowered.overrun }
     }
 }
@@ -155,8 +155,8 @@ impl From<pb::Refund> for Refund {
     }
 }
 
-impl From<&End> for pb::End {
-    fn from(end: &End) -> Self {
+impl From<&ReservationEnd> for pb::End {
+    fn from(end: &ReservationEnd) -> Self {
         let Spend { cost_nano_usd, extra_tokens, output_tokens, .. } = end.used.unwrap_or_default();
         Self {
             seq: end.seq,
@@ -169,7 +169,7 @@ impl From<&End> for pb::End {
     }
 }
 
-impl From<pb::End> for End {
+impl From<pb::End> for ReservationEnd {
     fn from(end: pb::End) -> Self {
         let pb::End { seq, used, cost_nano_usd, requests, extra_tokens, output_tokens } = end;
         let used = used.map(|tokens| Spend { tokens, cost_nano_usd, extra_tokens, output_tokens });

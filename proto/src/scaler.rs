@@ -21,7 +21,7 @@ struct MetricsRequest {
 
 /// KEDA's `IsActiveResponse` message.
 #[derive(Message)]
-struct Active {
+struct IsActiveResponse {
     #[prost(bool, tag = "1")]
     result: bool,
 }
@@ -48,7 +48,7 @@ struct Metric {
 /// Returns the trigger `metadata` from a request frame, or `None` if the frame is not a valid request.
 ///
 /// Set `is_of_metrics` for a `GetMetrics` request, which nests the metadata one level deeper.
-pub fn metadata(frame: &[u8], is_of_metrics: bool) -> Option<BTreeMap<String, String>> {
+pub fn decode_metadata(frame: &[u8], is_of_metrics: bool) -> Option<BTreeMap<String, String>> {
     let (&[0, ..], message) = frame.split_first_chunk::<5>()? else { return None };
     let object =
         if is_of_metrics { MetricsRequest::decode(message).ok()?.object } else { ScaledObject::decode(message).ok() };
@@ -56,17 +56,19 @@ pub fn metadata(frame: &[u8], is_of_metrics: bool) -> Option<BTreeMap<String, St
 }
 
 /// Encodes the response to `IsActive`.
-pub fn active(result: bool) -> Vec<u8> {
-    frame(&Active { result })
+pub fn encode_is_active(result: bool) -> Vec<u8> {
+    encode_frame(&IsActiveResponse { result })
 }
 
 /// Encodes the response to `GetMetricSpec` or `GetMetrics`.
-pub fn metric(name: &str, value: u32) -> Vec<u8> {
-    frame(&Metrics { metrics: vec![Metric { name: name.to_owned(), value: value.into(), fraction: value.into() }] })
+pub fn encode_metric(name: &str, value: u32) -> Vec<u8> {
+    encode_frame(&Metrics {
+        metrics: vec![Metric { name: name.to_owned(), value: value.into(), fraction: value.into() }],
+    })
 }
 
 /// Encodes a gRPC frame: a zero byte (uncompressed), the length in four bytes, and the message.
-fn frame(message: &impl Message) -> Vec<u8> {
+fn encode_frame(message: &impl Message) -> Vec<u8> {
     let length = u32::try_from(message.encoded_len()).unwrap_or(u32::MAX);
     [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat()
 }

@@ -1,6 +1,6 @@
 //! Protobuf conversions for time rules (scheduled limits).
 
-use crate::limits::quota_kind;
+use crate::limits::decode_quota_kind;
 use crate::pb::{self, TimedValueKind, time_rules::Change, timed_subject::Subject};
 use crate::{DecodeError, malformed, required};
 use ledger::model::{NodeId, TenantLimits, TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue};
@@ -43,7 +43,7 @@ impl TryFrom<Change> for TimeRuleChange {
                 rule: TimeRule {
                     name: set.name.into(),
                     text: set.text.into(),
-                    sets: set.sets.into_iter().map(setting).collect::<Result<_, _>>()?,
+                    sets: set.sets.into_iter().map(decode_setting).collect::<Result<_, _>>()?,
                 },
                 over: set.over,
                 limits: set.limits.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
@@ -82,7 +82,7 @@ impl From<&(TimedSubject, TimedValue)> for pb::TimedSetting {
     }
 }
 
-fn setting(setting: pb::TimedSetting) -> Result<(TimedSubject, TimedValue), DecodeError> {
+fn decode_setting(setting: pb::TimedSetting) -> Result<(TimedSubject, TimedValue), DecodeError> {
     let pb::TimedSetting { of, kind, rate, amount } = setting;
     let kind = required(kind, "the kind of a scheduled setting")?.try_into()?;
     let is_rate =
@@ -97,13 +97,13 @@ fn setting(setting: pb::TimedSetting) -> Result<(TimedSubject, TimedValue), Deco
         TimedKind::OutputTokens => TimedValue::OutputTokens(rate.map(Into::into)),
         TimedKind::Concurrent => TimedValue::Concurrent(amount),
         TimedKind::Quota(kind) => TimedValue::Quota(kind, amount),
-        TimedKind::Weight => TimedValue::Weight(small(amount)?),
-        TimedKind::Priority => TimedValue::Priority(small(amount)?),
+        TimedKind::Weight => TimedValue::Weight(narrow_amount(amount)?),
+        TimedKind::Priority => TimedValue::Priority(narrow_amount(amount)?),
     };
     Ok((required(of, "the subject of a scheduled setting")?.try_into()?, value))
 }
 
-fn small<T: TryFrom<u64>>(amount: Option<u64>) -> Result<T, DecodeError> {
+fn narrow_amount<T: TryFrom<u64>>(amount: Option<u64>) -> Result<T, DecodeError> {
     let amount = amount.and_then(|amount| T::try_from(amount).ok());
     amount.ok_or_else(|| malformed("a weight or a priority of a schedule is missing or too large"))
 }
@@ -163,7 +163,7 @@ impl TryFrom<pb::TimedKind> for TimedKind {
             TimedValueKind::InputTokens => Self::InputTokens,
             TimedValueKind::OutputTokens => Self::OutputTokens,
             TimedValueKind::Concurrent => Self::Concurrent,
-            TimedValueKind::Quota => Self::Quota(quota_kind(of.quota)?),
+            TimedValueKind::Quota => Self::Quota(decode_quota_kind(of.quota)?),
             TimedValueKind::Weight => Self::Weight,
             TimedValueKind::Priority => Self::Priority,
         })
@@ -179,7 +179,7 @@ mod tests {
         let of = || Some(pb::TimedSubject { subject: Some(Subject::Pool("m".to_owned())) });
         let kind = |kind: TimedValueKind| Some(pb::TimedKind { kind: kind.into(), quota: 0 });
         let whole = |kind, amount| pb::TimedSetting { of: of(), kind, rate: None, amount };
-        assert!(setting(whole(kind(TimedValueKind::Weight), Some(3))).is_ok());
+        assert!(decode_setting(whole(kind(TimedValueKind::Weight), Some(3))).is_ok());
         for wrong in [
             whole(kind(TimedValueKind::Weight), None),
             whole(kind(TimedValueKind::Priority), Some(256)),
@@ -188,7 +188,7 @@ mod tests {
             whole(None, None),
             pb::TimedSetting { of: None, ..whole(kind(TimedValueKind::Weight), Some(3)) },
         ] {
-            assert!(matches!(setting(wrong.clone()), Err(DecodeError::Malformed(_))), "{wrong:?}");
+            assert!(matches!(decode_setting(wrong.clone()), Err(DecodeError::Malformed(_))), "{wrong:?}");
         }
         let newer = pb::TimedKind { kind: 9, quota: 0 };
         assert_eq!(TimedKind::try_from(newer), Err(DecodeError::UnknownEvent));

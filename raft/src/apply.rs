@@ -13,7 +13,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use crate::fault::Fault;
 use crate::snapshot::Snapshots;
-use crate::state_machine::{Machine, Stop};
+use crate::state_machine::{FatalError, Machine};
 use crate::types::{Entry, LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The state machine, with the last applied log position and the membership at that position.
@@ -51,7 +51,7 @@ impl Applier {
     }
 
     /// Returns the index of the last applied entry.
-    pub(crate) fn applied(&self) -> Option<u64> {
+    pub(crate) fn applied_index(&self) -> Option<u64> {
         self.state.read().unwrap_or_else(PoisonError::into_inner).applied.map(|id| id.index)
     }
 
@@ -62,8 +62,10 @@ impl Applier {
 
     /// Returns an in-memory snapshot of the current state, with the log position and membership that it covers.
     pub(crate) fn capture(&self) -> io::Result<Snapshot> {
-        let state =
-            self.state.read().map_err(|_| self.failed("taking a snapshot", "applying a log entry caused a panic"))?;
+        let state = self
+            .state
+            .read()
+            .map_err(|_| self.fatal_error("taking a snapshot", "applying a log entry caused a panic"))?;
         let meta = SnapshotMeta { last_log_id: state.applied, last_membership: state.members.clone() };
         Ok(Snapshot { meta, snapshot: state.machine.snapshot() })
     }
@@ -71,7 +73,7 @@ impl Applier {
     /// Applies one entry, which must be the next entry in the log.
     pub(crate) fn apply_one(&self, entry: Entry) -> io::Result<Reply> {
         let id = entry.log_id;
-        let mut state = self.state.write().map_err(|_| self.stopped(id, "an earlier log entry caused a panic"))?;
+        let mut state = self.state.write().map_err(|_| self.stop_error(id, "an earlier log entry caused a panic"))?;
         let state = &mut *state;
         let applied = match entry.payload {
             EntryPayload::Blank => None,
@@ -80,8 +82,8 @@ impl Applier {
                 let term = id.leader_id.term;
                 let index = id.index;
                 let outcome = catch_unwind(AssertUnwindSafe(|| machine.apply(term, index, &payload.0)))
-                    .unwrap_or_else(|panic| Err(Stop::new(format!("panic: {}", panic_message(&*panic)))));
-                Some(outcome.map_err(|Stop(reason)| self.stopped(id, &reason))?)
+                    .unwrap_or_else(|panic| Err(FatalError::new(format!("panic: {}", panic_message(&*panic)))));
+                Some(outcome.map_err(|FatalError(reason)| self.stop_error(id, &reason))?)
             }
             EntryPayload::Membership(members) => {
                 state.members = StoredMembership::new(Some(id), members);
@@ -92,19 +94,19 @@ impl Applier {
         Ok(Reply { applied })
     }
 
-    fn stopped(&self, id: LogId, reason: &str) -> io::Error {
-        io::Error::other(self.fault.end(format!("failed to apply log entry {}: {reason}", id.index)))
+    fn stop_error(&self, id: LogId, reason: &str) -> io::Error {
+        io::Error::other(self.fault.raise(format!("failed to apply log entry {}: {reason}", id.index)))
     }
 
-    fn failed(&self, doing: &str, error: impl std::fmt::Display) -> io::Error {
-        io::Error::other(self.fault.end(format!("{doing} failed: {error}")))
+    fn fatal_error(&self, doing: &str, error: impl std::fmt::Display) -> io::Error {
+        io::Error::other(self.fault.raise(format!("{doing} failed: {error}")))
     }
 
     /// Encodes the current state and writes it to disk.
     fn take_snapshot(&self) -> io::Result<Snapshot> {
         let taken = self.capture()?;
         let written = self.snapshots.write(&taken.meta, &taken.snapshot);
-        written.map_err(|error| self.failed("writing a snapshot", error))?;
+        written.map_err(|error| self.fatal_error("writing a snapshot", error))?;
         Ok(taken)
     }
 
@@ -113,21 +115,21 @@ impl Applier {
         let mut state = self
             .state
             .write()
-            .map_err(|_| self.failed("restoring a snapshot", "applying a log entry caused a panic"))?;
-        state.machine.restore(body).map_err(|stop| self.failed("restoring a snapshot", stop))?;
+            .map_err(|_| self.fatal_error("restoring a snapshot", "applying a log entry caused a panic"))?;
+        state.machine.restore(body).map_err(|stop| self.fatal_error("restoring a snapshot", stop))?;
         state.applied = meta.last_log_id;
         state.members = meta.last_membership.clone();
         Ok(())
     }
 
     /// Runs disk I/O on the blocking thread pool, so that it does not delay other tasks.
-    async fn blocking<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let applier = self.clone();
         let done = tokio::task::spawn_blocking(move || work(&applier)).await;
-        done.unwrap_or_else(|error| Err(self.failed("a snapshot task", error)))
+        done.unwrap_or_else(|error| Err(self.fatal_error("a snapshot task", error)))
     }
 }
 
@@ -160,10 +162,10 @@ impl RaftStateMachine<TypeConfig> for Applier {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, body: Vec<u8>) -> Result<(), io::Error> {
         let meta = meta.clone();
-        self.blocking(move |applier| {
-            let fail = |error| applier.failed("writing a snapshot", error);
+        self.run_blocking(move |applier| {
+            let fail = |error| applier.fatal_error("writing a snapshot", error);
             // At startup, openraft installs the snapshot that is already on disk, so there is no need to rewrite it.
-            if !applier.snapshots.newest_is(&meta).map_err(fail)? {
+            if !applier.snapshots.is_newest(&meta).map_err(fail)? {
                 applier.snapshots.write(&meta, &body).map_err(fail)?;
             }
             applier.restore(&meta, &body)
@@ -172,8 +174,8 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        self.blocking(|applier| {
-            applier.snapshots.newest().map_err(|error| applier.failed("reading the newest snapshot", error))
+        self.run_blocking(|applier| {
+            applier.snapshots.newest().map_err(|error| applier.fatal_error("reading the newest snapshot", error))
         })
         .await
     }
@@ -183,7 +185,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Applier {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        self.blocking(Self::take_snapshot).await
+        self.run_blocking(Self::take_snapshot).await
     }
 }
 

@@ -8,7 +8,7 @@
 //! name length (4), the content length (8), the name, the content, and the CRC-32 of these four fields (4).
 
 use crate::snapshot;
-use crate::state_machine::{Machine, Stop};
+use crate::state_machine::{FatalError, Machine};
 use crate::types::{NodeId, Snapshot};
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub struct Backup {
 impl Backup {
     /// Returns this backup with its additional files replaced by `files`.
     #[must_use]
-    pub fn with(self, files: Files) -> Self {
+    pub fn with_files(self, files: Files) -> Self {
         Self { files, ..self }
     }
 
@@ -98,7 +98,7 @@ impl Backup {
     ///
     /// # Errors
     /// Returns an error if the state machine cannot decode the state.
-    pub fn restore_into<M: Machine>(&self, machine: &mut M) -> Result<(), Stop> {
+    pub fn restore_into<M: Machine>(&self, machine: &mut M) -> Result<(), FatalError> {
         machine.restore(&self.snapshot.snapshot)
     }
 }

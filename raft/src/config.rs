@@ -39,13 +39,13 @@ pub struct Node {
     /// The directory that contains the log, the snapshots, the journal and the embedded database.
     pub data_dir: PathBuf,
     /// The sources that can change the model configuration.
-    pub models: ModelsFrom,
+    pub models: ModelSource,
 }
 
 /// The sources that can change the model configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ModelsFrom {
+pub enum ModelSource {
     /// Models can be changed in each node's configuration file, or for all nodes with a command.
     #[default]
     Cluster,
@@ -55,7 +55,7 @@ pub enum ModelsFrom {
 
 impl Default for Node {
     fn default() -> Self {
-        Self { id: 1, data_dir: PathBuf::from("data/n1"), models: ModelsFrom::Cluster }
+        Self { id: 1, data_dir: PathBuf::from("data/n1"), models: ModelSource::Cluster }
     }
 }
 
@@ -176,7 +176,7 @@ impl Config {
     }
 
     /// Returns the initial members of a new cluster. The list is empty if this node joins an existing cluster.
-    pub(crate) fn first_members(&self) -> Vec<(u64, String)> {
+    pub(crate) fn initial_members(&self) -> Vec<(u64, String)> {
         if self.cluster.join {
             return Vec::new();
         }
@@ -194,7 +194,7 @@ impl Config {
     }
 
     /// Returns the address overrides from `peer.via`, keyed by node ID.
-    pub(crate) fn detours(&self) -> BTreeMap<u64, String> {
+    pub(crate) fn address_overrides(&self) -> BTreeMap<u64, String> {
         // `validate` has already reported any malformed entries.
         let members = self.peer.via.iter().filter_map(|text| member(text));
         members.map(|member| (member.id, member.address)).collect()

@@ -11,7 +11,7 @@ use crate::group::{Member, MemberStatus, Participant, Role};
 use crate::types::NodeId;
 
 /// The interval at which a node compares its state with the other members.
-const EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of comparing state digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ enum Verdict {
 
 /// Returns the latest log index for which all the given members have a digest. Returns `None` if there is no such
 /// index, or if their digest formats differ.
-pub fn common_mark(all: &[&MemberStatus]) -> Option<u64> {
+pub fn common_digest_index(all: &[&MemberStatus]) -> Option<u64> {
     let (first, others) = all.split_first()?;
     let shared = first
         .marks
@@ -38,11 +38,11 @@ pub fn common_mark(all: &[&MemberStatus]) -> Option<u64> {
 /// Compares digests periodically until the node leaves the cluster.
 pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         if group.has_ended() {
             return;
         }
-        let verdict = judge(group.identity().node_id, &group.survey().await);
+        let verdict = compare_digests(group.identity().node_id, &group.survey().await);
         group.set_ledgers_differ(matches!(verdict, Verdict::Unclear { .. }));
         match verdict {
             Verdict::Alike => reporter.success(),
@@ -65,7 +65,7 @@ pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     }
 }
 
-fn judge(own: NodeId, members: &[(Member, Option<MemberStatus>)]) -> Verdict {
+fn compare_digests(own: NodeId, members: &[(Member, Option<MemberStatus>)]) -> Verdict {
     let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
     let standing = members.iter().find(|(member, _)| member.id == own).and_then(|(_, standing)| standing.as_ref());
     let Some(standing) = standing else { return Verdict::Alike };
@@ -105,31 +105,31 @@ mod tests {
     #[test]
     fn only_a_node_that_differs_from_the_majority_is_notified() {
         let all = [voter(1, &[(64, 7), (128, 8)]), voter(2, &[(64, 7), (128, 8)]), voter(3, &[(64, 7), (128, 9)])];
-        assert_eq!(judge(1, &all), Verdict::Alike);
-        assert_eq!(judge(3, &all), Verdict::Differs { index: 128 });
+        assert_eq!(compare_digests(1, &all), Verdict::Alike);
+        assert_eq!(compare_digests(3, &all), Verdict::Differs { index: 128 });
         // A learner can also be found to differ, but its digest does not count toward the majority.
         let with_learner = [voter(1, &[(64, 7)]), member(2, Role::Learner, &[(64, 9)])];
-        assert_eq!(judge(1, &with_learner), Verdict::Alike);
-        assert_eq!(judge(2, &with_learner), Verdict::Differs { index: 64 });
+        assert_eq!(compare_digests(1, &with_learner), Verdict::Alike);
+        assert_eq!(compare_digests(2, &with_learner), Verdict::Differs { index: 64 });
     }
 
     #[test]
     fn without_a_majority_that_agrees_there_is_only_an_alarm() {
         let two = [voter(1, &[(64, 7)]), voter(2, &[(64, 9)])];
-        assert_eq!(judge(1, &two), Verdict::Unclear { index: 64 });
+        assert_eq!(compare_digests(1, &two), Verdict::Unclear { index: 64 });
         let mut one_is_down = vec![voter(1, &[(64, 7)]), voter(2, &[(64, 9)]), voter(3, &[])];
         one_is_down[2].1 = None;
-        assert_eq!(judge(2, &one_is_down), Verdict::Unclear { index: 64 });
+        assert_eq!(compare_digests(2, &one_is_down), Verdict::Unclear { index: 64 });
         let five = [7, 7, 8, 8, 9].map(|digest| voter(u64::from(digest), &[(64, digest)]));
-        assert_eq!(judge(9, &five), Verdict::Unclear { index: 64 });
+        assert_eq!(compare_digests(9, &five), Verdict::Unclear { index: 64 });
     }
 
     #[test]
     fn digests_of_different_positions_or_formats_are_not_compared() {
         let apart = [voter(1, &[(64, 7)]), voter(2, &[(128, 9)]), voter(3, &[(128, 9)])];
-        assert_eq!(judge(1, &apart), Verdict::Alike);
+        assert_eq!(compare_digests(1, &apart), Verdict::Alike);
         let mut older = [voter(1, &[(64, 7)]), voter(2, &[(64, 9)]), voter(3, &[(64, 9)])];
         older[1..].iter_mut().for_each(|(_, standing)| standing.as_mut().unwrap().form = 8);
-        assert_eq!(judge(1, &older), Verdict::Alike);
+        assert_eq!(compare_digests(1, &older), Verdict::Alike);
     }
 }

@@ -23,7 +23,7 @@ impl Fault {
     }
 
     /// Makes this node leave the cluster, unless it has already left. Returns the first reason that was recorded.
-    pub(crate) fn end(&self, message: impl Into<String>) -> String {
+    pub(crate) fn raise(&self, message: impl Into<String>) -> String {
         let message = message.into();
         let mut counts = message.clone();
         self.message.send_if_modified(|current| match current {

@@ -42,29 +42,29 @@ use crate::backup::Backup;
 use crate::fault::Fault;
 use crate::identity::{ClusterId, Identity};
 use crate::leader::LeaderInbox;
-use crate::network::{self, AnswerSource, Dial, PeerCredentials, PeerService};
+use crate::network::{self, Dialer, PeerCredentials, PeerService, ResponseSource};
 use crate::replaced_clusters::{ReplacedClusters, ReplacementStatus};
 use crate::snapshot::Snapshots;
-use crate::state_machine::{Applied, Machine};
+use crate::state_machine::{ApplyResult, Machine};
 use crate::store::flusher::FsyncStats;
 use crate::store::{MAX_PAYLOAD_BYTES, Store};
 use crate::types::{NodeId, Payload, TypeConfig};
 use std::net::SocketAddr;
 
 /// The maximum time that a shutdown waits for the last readers of the store. Local; no network is involved.
-const CLOSING: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The interval at which a snapshot is requested until it exists. Local; no network is involved.
-const RETRIGGER: Duration = Duration::from_millis(50);
+const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The timeout for a response from another process at this node's own address.
 ///
 /// No round trips have been measured at startup. The value covers the three round trips of a new connection, at up to
 /// 300 ms each. Any startup without such a process might have to wait this long.
-const COPY_WITHIN: Duration = Duration::from_secs(1);
+const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause before the leader is looked up again. It starts after the failure, so distance cannot affect it.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A running cluster member and the state machine that it drives. Clones refer to the same member.
 #[derive(Debug)]
@@ -94,12 +94,12 @@ struct Inner {
     closing: Arc<AtomicBool>,
     store: crate::store::CloseNotice,
     lock: parking_lot::Mutex<Option<File>>,
-    dial: Dial,
+    dial: Dialer,
     peer_service: Arc<PeerService>,
     /// The address that the peer listener is bound to.
     peer: Option<SocketAddr>,
     stop_peers: watch::Sender<bool>,
-    confirmed: membership_check::Confirmed,
+    confirmed: membership_check::Confirmations,
     clocks: clocks::Clocks,
     stalls: stalls::Stalls,
     distances: round_trip::Distances,
@@ -110,7 +110,7 @@ struct Inner {
 
 /// The reason why a proposal returned no result. The variants are distinguished by what the caller should do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
+pub enum ConsensusError {
     /// This node is not the leader, and nothing was written. The caller should send the proposal to the leader.
     #[error("this node is not the leader")]
     NotLeader {
@@ -203,15 +203,15 @@ impl Participant {
             let on_append = settings.on_append.clone();
             let on_fsync = settings.on_fsync.clone();
             let stats = Arc::new(FsyncStats { on_append, on_fsync, ..FsyncStats::default() });
-            let (tls, listening) = start::peer(&settings).await?;
+            let (tls, listening) = start::bind_peer(&settings).await?;
             let opened = start::open(&settings, &fault, &stats).await?;
-            let store = opened.store.closing();
+            let store = opened.store.close_notice();
             let applier = Applier::new(machine, opened.snapshots, fault.clone());
             let identity = opened.identity;
             let pass = Self::load_credentials(&settings, &identity, &fault, tls.is_some())?;
             let detours = settings.peer.as_ref().map(|peer| peer.detours.clone()).unwrap_or_default();
-            let dial = Dial::new(pass.clone(), tls, detours);
-            let (raft, standing) = start::consensus(&settings, &identity, opened.store, applier.clone(), &dial)
+            let dial = Dialer::new(pass.clone(), tls, detours);
+            let (raft, standing) = start::start_raft(&settings, &identity, opened.store, applier.clone(), &dial)
                 .await
                 .map_err(|error| fault.reason().map_or(error, StartError::Consensus))?;
             let closing = Arc::new(AtomicBool::new(false));
@@ -249,7 +249,7 @@ impl Participant {
                 peer_service,
                 peer,
                 stop_peers,
-                confirmed: membership_check::Confirmed::new(),
+                confirmed: membership_check::Confirmations::new(),
                 clocks: clocks::Clocks::default(),
                 stalls: stalls::Stalls::default(),
                 distances: round_trip::Distances::new(settings.round_trip_max()),
@@ -272,22 +272,23 @@ impl Participant {
         fault: &Fault,
         has_tls: bool,
     ) -> Result<PeerCredentials, StartError> {
-        let cluster = ClusterId::of(identity);
+        let cluster = ClusterId::from_identity(identity);
         let replaced =
             ReplacedClusters::read(&settings.data_dir).map_err(|error| StartError::io(&settings.data_dir, error))?;
-        Ok(PeerCredentials::new(settings.node_id, identity.store_uuid, cluster, fault.clone(), has_tls).with(replaced))
+        Ok(PeerCredentials::new(settings.node_id, identity.store_uuid, cluster, fault.clone(), has_tls)
+            .with_replaced_clusters(replaced))
     }
 
     /// Takes this node's place in the cluster and starts its monitors. After an error, the caller must shut it down.
     async fn enter_cluster(&self, settings: &Settings, state: start::StartState) -> Result<(), StartError> {
-        if let Some(error) = self.runs_elsewhere(settings).await {
+        if let Some(error) = self.check_duplicate(settings).await {
             return Err(error);
         }
         let Inner { raft, dial, fault, closing, jobs, .. } = &*self.inner;
-        start::settle(settings, raft, fault, state).await?;
+        start::enable_elections(settings, raft, fault, state).await?;
         if state == start::StartState::Founder {
             let bootstrap =
-                start::found(raft.clone(), dial.clone(), settings.members.clone(), fault.clone(), closing.clone());
+                start::bootstrap(raft.clone(), dial.clone(), settings.members.clone(), fault.clone(), closing.clone());
             jobs.critical("cluster-bootstrap", bootstrap);
         }
         monitors::start(self).await;
@@ -298,12 +299,12 @@ impl Participant {
     ///
     /// The check queries the node's registered address. If a different process responds, that process is the real node,
     /// and this process was started from a copy of its data.
-    async fn runs_elsewhere(&self, settings: &Settings) -> Option<StartError> {
+    async fn check_duplicate(&self, settings: &Settings) -> Option<StartError> {
         let Inner { dial, peer, .. } = &*self.inner;
         let node = settings.node_id;
-        let address = peer.and_then(|_| self.address_of(settings.node_id))?;
+        let address = peer.and_then(|_| self.member_address(settings.node_id))?;
         let asked = network::status(dial, node, &address, false);
-        let answer = tokio::time::timeout(COPY_WITHIN, asked).await.ok()?.ok()?;
+        let answer = tokio::time::timeout(DUPLICATE_CHECK_TIMEOUT, asked).await.ok()?.ok()?;
         let is_other = !answer.process.is_empty() && answer.process != dial.pass.process();
         is_other.then(|| StartError::RunsElsewhere { node, address, path: settings.data_dir.clone() })
     }
@@ -312,28 +313,28 @@ impl Participant {
     /// and the result of applying it.
     ///
     /// # Errors
-    /// Returns a [`ProposeError`] if the entry was rejected or its outcome is unknown. A caller that stops waiting must
+    /// Returns a [`ConsensusError`] if the entry was rejected or its outcome is unknown. A caller that stops waiting must
     /// also treat the outcome as unknown.
-    pub fn propose(&self, payload: Vec<u8>) -> BoxFuture<'_, Result<(u64, u64, Applied), ProposeError>> {
+    pub fn propose(&self, payload: Vec<u8>) -> BoxFuture<'_, Result<(u64, u64, ApplyResult), ConsensusError>> {
         Box::pin(async move {
             let bytes = payload.len();
             let limit = MAX_PAYLOAD_BYTES;
             if bytes > limit {
-                return Err(ProposeError::TooLarge { bytes, limit });
+                return Err(ConsensusError::TooLarge { bytes, limit });
             }
-            if let Some(reason) = self.stopped() {
-                return Err(ProposeError::Stopped(reason));
+            if let Some(reason) = self.stop_reason() {
+                return Err(ConsensusError::Stopped(reason));
             }
             match self.inner.raft.client_write(Payload(payload)).await {
                 Ok(response) => {
-                    let applied = response.data.applied.ok_or(ProposeError::Indeterminate)?;
+                    let applied = response.data.applied.ok_or(ConsensusError::Indeterminate)?;
                     Ok((response.log_id.leader_id.term, response.log_id.index, applied))
                 }
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-                    Err(ProposeError::NotLeader { leader: forward.leader_id })
+                    Err(ConsensusError::NotLeader { leader: forward.leader_id })
                 }
                 // The entry might have been written before Raft stopped or another leader took over.
-                Err(_) => Err(ProposeError::Indeterminate),
+                Err(_) => Err(ConsensusError::Indeterminate),
             }
         })
     }
@@ -343,25 +344,25 @@ impl Participant {
     ///
     /// Returns `false` if no majority confirms a leader within the timeout, or if this node then fails to catch up
     /// within the same timeout.
-    pub fn catches_up(&self, within: Duration) -> BoxFuture<'_, bool> {
+    pub fn catch_up(&self, within: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let index = async {
                 loop {
                     let leadership = *self.leadership().borrow();
                     let elsewhere = leadership.leader.filter(|_| !leadership.is_leader);
-                    let index = match elsewhere.and_then(|leader| Some((leader, self.address_of(leader)?))) {
+                    let index = match elsewhere.and_then(|leader| Some((leader, self.member_address(leader)?))) {
                         Some((leader, address)) => network::read_index(self.dial(), leader, &address).await.ok(),
                         None => self.inner.peer_service.read_index().await,
                     };
                     match index {
                         Some(index) => return index,
                         // A leader change might be in progress.
-                        None => tokio::time::sleep(ASK_AGAIN).await,
+                        None => tokio::time::sleep(RETRY_DELAY).await,
                     }
                 }
             };
             match tokio::time::timeout(within, index).await {
-                Ok(index) => self.applied(index, within).await,
+                Ok(index) => self.wait_applied(index, within).await,
                 Err(_) => false,
             }
         })
@@ -380,7 +381,7 @@ impl Participant {
 
     /// Makes the Raft task panic.
     #[cfg(test)]
-    pub(crate) async fn break_off(&self) {
+    pub(crate) async fn inject_panic(&self) {
         let _ = self.inner.raft.external_request(|_| panic!("on purpose")).await;
     }
 
@@ -400,8 +401,8 @@ impl Participant {
     }
 
     /// Returns the clusters that this node's cluster has replaced.
-    pub fn replaced(&self) -> Vec<([u8; 16], ReplacementStatus)> {
-        self.inner.peer_service.pass.replaced().all()
+    pub fn replaced_clusters(&self) -> Vec<([u8; 16], ReplacementStatus)> {
+        self.inner.peer_service.pass.replaced_clusters().all()
     }
 
     /// Returns whether a majority has recently confirmed this node's membership.
@@ -432,7 +433,7 @@ impl Participant {
     }
 
     /// Returns the dialer for connections to other members.
-    pub(crate) fn dial(&self) -> &Dial {
+    pub(crate) fn dial(&self) -> &Dialer {
         &self.inner.dial
     }
 
@@ -443,13 +444,13 @@ impl Participant {
     }
 
     /// Registers the source of the stored responses that peers can fetch from this node.
-    pub fn keep(&self, shelf: Arc<dyn AnswerSource>) {
+    pub fn set_response_source(&self, shelf: Arc<dyn ResponseSource>) {
         // The source is registered only once, at startup.
         let _ = self.inner.peer_service.shelf.set(shelf);
     }
 
     /// Registers the settings that other members can exchange with this node.
-    pub fn share(&self, settings: Arc<dyn network::Settings>) {
+    pub fn share_settings(&self, settings: Arc<dyn network::Settings>) {
         // The settings are registered only once, at startup.
         let _ = self.inner.peer_service.settings.set(settings);
     }
@@ -462,7 +463,7 @@ impl Participant {
     /// has the data.
     pub fn fetch(&self, node: NodeId, name: [u8; 16]) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         Box::pin(async move {
-            let address = self.address_of(node).ok_or_else(|| format!("node {node} is not a cluster member"))?;
+            let address = self.member_address(node).ok_or_else(|| format!("node {node} is not a cluster member"))?;
             let fetched = network::fetch(self.dial(), node, &address, name).await;
             fetched.map_err(|status| format!("node {node}: {}", status.message()))
         })
@@ -470,11 +471,11 @@ impl Participant {
 
     /// Returns the index of the last entry that this node has applied.
     pub fn applied_index(&self) -> u64 {
-        self.inner.applier.applied().unwrap_or(0)
+        self.inner.applier.applied_index().unwrap_or(0)
     }
 
     /// Waits until this node has applied the entry at `index`. Returns `false` on timeout.
-    pub(crate) async fn applied(&self, index: u64, within: Duration) -> bool {
+    pub(crate) async fn wait_applied(&self, index: u64, within: Duration) -> bool {
         let wait = self.inner.raft.wait(Some(within));
         wait.applied_index_at_least(Some(index), "the caller's own entry").await.is_ok()
     }
@@ -484,7 +485,7 @@ impl Participant {
     ///
     /// A leader starts its term with an empty entry. Once that entry is applied, all earlier entries are applied too.
     /// See Ongaro and Ousterhout, "In search of an understandable consensus algorithm", section 8.
-    pub(crate) async fn has_caught_up_to_lead(&self, term: u64) -> bool {
+    pub(crate) async fn wait_leader_ready(&self, term: u64) -> bool {
         let wait = self.inner.raft.wait(None);
         let is_decided = |metrics: &openraft::RaftMetrics<TypeConfig>| {
             let applied = metrics.last_applied.as_ref().map_or(0, |id| id.leader_id.term);
@@ -496,16 +497,16 @@ impl Participant {
     /// Takes a snapshot of all applied entries, and returns once the snapshot is on disk and Raft has registered it.
     ///
     /// # Errors
-    /// Returns [`ProposeError::Stopped`] if this node has left the cluster.
-    pub fn snapshot_now(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+    /// Returns [`ConsensusError::Stopped`] if this node has left the cluster.
+    pub fn snapshot_now(&self) -> BoxFuture<'_, Result<(), ConsensusError>> {
         Box::pin(async move {
-            let stopped = |error: String| ProposeError::Stopped(self.stopped().unwrap_or(error));
+            let stopped = |error: String| ConsensusError::Stopped(self.stop_reason().unwrap_or(error));
             // Read the index from the state machine, because the Raft metrics lag slightly behind it.
             let raft = &self.inner.raft;
-            let applied = self.inner.applier.applied();
+            let applied = self.inner.applier.applied_index();
             loop {
                 raft.trigger().snapshot().await.map_err(|error| stopped(error.to_string()))?;
-                let wait = raft.wait(Some(RETRIGGER));
+                let wait = raft.wait(Some(SNAPSHOT_RETRY_INTERVAL));
                 match wait.metrics(|m| m.snapshot.map(|id| id.index) >= applied, "a snapshot").await {
                     Ok(_) => return Ok(()),
                     // The trigger is ignored while an earlier snapshot that covers fewer entries is in progress.
@@ -519,10 +520,10 @@ impl Participant {
     /// Creates a backup of the state that this node has applied.
     ///
     /// # Errors
-    /// Returns [`ProposeError::Stopped`] if this node has left the cluster or has not joined a cluster yet.
-    pub fn backup(&self) -> BoxFuture<'_, Result<Backup, ProposeError>> {
+    /// Returns [`ConsensusError::Stopped`] if this node has left the cluster or has not joined a cluster yet.
+    pub fn backup(&self) -> BoxFuture<'_, Result<Backup, ConsensusError>> {
         Box::pin(async move {
-            let stopped = |error: String| ProposeError::Stopped(self.stopped().unwrap_or(error));
+            let stopped = |error: String| ConsensusError::Stopped(self.stop_reason().unwrap_or(error));
             let Some(cluster_id) = self.inner.peer_service.pass.cluster().get() else {
                 return Err(stopped("this node has not joined a cluster yet".to_owned()));
             };
@@ -535,7 +536,7 @@ impl Participant {
     }
 
     /// Reads this node's log or snapshots on the blocking thread pool, so that other tasks are not delayed.
-    pub(crate) async fn reading<T: Send + 'static, E: From<std::io::Error> + Send + 'static>(
+    pub(crate) async fn read_storage<T: Send + 'static, E: From<std::io::Error> + Send + 'static>(
         &self,
         read: impl FnOnce(&Store, &Snapshots) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E> {
@@ -547,12 +548,12 @@ impl Participant {
 
     /// Makes this node leave the cluster. The reason is shown to the operator.
     pub fn leave(&self, reason: impl Into<String>) {
-        self.inner.fault.end(reason);
+        self.inner.fault.raise(reason);
     }
 
     /// Returns whether this node has left the cluster or has been shut down.
     pub(crate) fn has_ended(&self) -> bool {
-        self.stopped().is_some()
+        self.stop_reason().is_some()
     }
 
     /// Shuts down this member gracefully. The data directory is unlocked by the time this function returns.
@@ -563,7 +564,7 @@ impl Participant {
             if let Err(error) = self.inner.raft.shutdown().await {
                 tracing::warn!(%error, "Raft did not shut down cleanly");
             }
-            if !self.inner.store.closed(CLOSING).await {
+            if !self.inner.store.wait_closed(CLOSE_TIMEOUT).await {
                 tracing::warn!("the Raft log is still being read after shutdown");
             }
             self.inner.lock.lock().take();
@@ -576,7 +577,7 @@ impl Participant {
         &self.inner.fault
     }
 
-    fn stopped(&self) -> Option<String> {
+    fn stop_reason(&self) -> Option<String> {
         let closing = self.inner.closing.load(Ordering::Acquire);
         self.inner.fault.reason().or_else(|| closing.then(|| "the node was shut down".to_owned()))
     }

@@ -30,12 +30,12 @@ pub struct Event {
     /// The term in which the entry was appended.
     pub term: u64,
     /// The entry's content.
-    pub what: What,
+    pub what: EventPayload,
 }
 
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum EventPayload {
     /// A leader started its term.
     Leads,
     /// The new membership: each member's ID, its address, and whether it is a voter.
@@ -46,13 +46,13 @@ pub enum What {
 
 /// The ledger at an earlier log index.
 #[derive(Debug)]
-pub struct Past {
+pub struct HistoricalState {
     ledger: Replica,
     /// The index of the snapshot from which the replay started, or `None` if it started from the first entry.
     pub snapshot: Option<u64>,
 }
 
-impl Past {
+impl HistoricalState {
     /// Returns the reconstructed ledger state.
     pub fn state(&self) -> &State {
         self.ledger.state()
@@ -66,7 +66,7 @@ impl Past {
 
 /// The reason why the requested history is unavailable.
 #[derive(Debug, thiserror::Error)]
-pub enum PastUnavailable {
+pub enum HistoryError {
     /// The requested index has been purged from the log.
     #[error("log index {asked} is no longer available on this node; the oldest available index is {lowest}")]
     Purged {
@@ -93,18 +93,18 @@ impl Group<Replica> {
     /// arrives within `wait`.
     ///
     /// # Errors
-    /// Returns [`PastUnavailable::Purged`], with the lowest available index, if the entry at `from` has been purged.
-    pub fn events(&self, from: u64, most: usize, wait: Duration) -> BoxFuture<'_, Result<Vec<Event>, PastUnavailable>> {
+    /// Returns [`HistoryError::Purged`], with the lowest available index, if the entry at `from` has been purged.
+    pub fn events(&self, from: u64, most: usize, wait: Duration) -> BoxFuture<'_, Result<Vec<Event>, HistoryError>> {
         Box::pin(async move {
             if self.applied_index() < from {
                 // A timeout is not an error, and results in an empty list.
-                let _ = self.applied(from, wait).await;
+                let _ = self.wait_applied(from, wait).await;
             }
             let end = (self.applied_index() + 1).min(from.saturating_add(most as u64));
-            self.reading(move |store, _| {
-                let lowest = purged(store)?.map_or(0, |purged| purged + 1);
+            self.read_storage(move |store, _| {
+                let lowest = last_purged_index(store)?.map_or(0, |purged| purged + 1);
                 if from < lowest {
-                    return Err(PastUnavailable::Purged { asked: from, lowest });
+                    return Err(HistoryError::Purged { asked: from, lowest });
                 }
                 read(store, from..end)
             })
@@ -115,57 +115,57 @@ impl Group<Replica> {
     /// Reconstructs the ledger as it was right after the entry at `index` was applied.
     ///
     /// # Errors
-    /// Returns [`PastUnavailable`] if the index has been purged or has not been applied yet, or if the data cannot be
+    /// Returns [`HistoryError`] if the index has been purged or has not been applied yet, or if the data cannot be
     /// read.
-    pub fn at(&self, index: u64) -> BoxFuture<'_, Result<Past, PastUnavailable>> {
+    pub fn state_at(&self, index: u64) -> BoxFuture<'_, Result<HistoricalState, HistoryError>> {
         Box::pin(async move {
             let applied = self.applied_index();
             if index > applied {
-                return Err(PastUnavailable::ToCome { asked: index, applied });
+                return Err(HistoryError::ToCome { asked: index, applied });
             }
-            self.reading(move |store, snapshots| replay(store, snapshots, index)).await
+            self.read_storage(move |store, snapshots| replay(store, snapshots, index)).await
         })
     }
 }
 
 /// Returns the index of the last purged entry.
-fn purged(store: &Store) -> io::Result<Option<u64>> {
-    Ok(store.ends()?.0.map(|id| id.index))
+fn last_purged_index(store: &Store) -> io::Result<Option<u64>> {
+    Ok(store.log_bounds()?.0.map(|id| id.index))
 }
 
-fn read(store: &Store, range: Range<u64>) -> Result<Vec<Event>, PastUnavailable> {
+fn read(store: &Store, range: Range<u64>) -> Result<Vec<Event>, HistoryError> {
     let events = store.entries(range, READ_BYTES)?.into_iter().map(|entry| {
         let index = entry.log_id.index;
         let term = entry.log_id.leader_id.term;
         let what = match entry.payload {
-            EntryPayload::Blank => What::Leads,
-            EntryPayload::Normal(payload) => What::Ops(proto::decode(&payload.0).map_err(io::Error::other)?),
-            EntryPayload::Membership(members) => What::Members(listed(&members)),
+            EntryPayload::Blank => EventPayload::Leads,
+            EntryPayload::Normal(payload) => EventPayload::Ops(proto::decode(&payload.0).map_err(io::Error::other)?),
+            EntryPayload::Membership(members) => EventPayload::Members(list_members(&members)),
         };
-        Ok::<_, PastUnavailable>(Event { index, term, what })
+        Ok::<_, HistoryError>(Event { index, term, what })
     });
     events.collect()
 }
 
-fn listed(members: &types::Membership) -> Vec<(NodeId, String, bool)> {
+fn list_members(members: &types::Membership) -> Vec<(NodeId, String, bool)> {
     let voters: Vec<NodeId> = members.voter_ids().collect();
     members.nodes().map(|(&id, node)| (id, node.addr.clone(), voters.contains(&id))).collect()
 }
 
 /// Restores the latest snapshot at or before `index`, and applies the subsequent entries up to and including `index`.
-fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<Past, PastUnavailable> {
-    let purged = purged(store)?;
+fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<HistoricalState, HistoryError> {
+    let purged = last_purged_index(store)?;
     let goes_on = |snapshot: &u64| purged.is_none_or(|purged| *snapshot >= purged);
-    let kept: Vec<u64> = snapshots.covered()?.into_iter().filter(goes_on).collect();
+    let kept: Vec<u64> = snapshots.last_indexes()?.into_iter().filter(goes_on).collect();
     let snapshot = kept.iter().copied().filter(|&snapshot| snapshot <= index).max();
     if snapshot.is_none() && purged.is_some() {
         let lowest = kept.iter().copied().min().unwrap_or(0);
-        return Err(PastUnavailable::Purged { asked: index, lowest });
+        return Err(HistoryError::Purged { asked: index, lowest });
     }
     let mut ledger = Replica::new();
-    let stopped = |stop: crate::Stop| io::Error::other(stop.0);
+    let stopped = |stop: crate::FatalError| io::Error::other(stop.0);
     if let Some(snapshot) = snapshot {
-        ledger.restore(&snapshots.at(snapshot)?.snapshot).map_err(stopped)?;
+        ledger.restore(&snapshots.read_at(snapshot)?.snapshot).map_err(stopped)?;
     }
     let mut next = snapshot.map_or(0, |snapshot| snapshot + 1);
     while next <= index {
@@ -182,5 +182,5 @@ fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<Past, Past
             }
         }
     }
-    Ok(Past { ledger, snapshot })
+    Ok(HistoricalState { ledger, snapshot })
 }

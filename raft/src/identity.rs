@@ -23,7 +23,7 @@ pub(crate) struct ClusterId(std::sync::Arc<std::sync::OnceLock<[u8; 16]>>);
 pub(crate) const NO_CLUSTER: [u8; 16] = [0; 16];
 
 impl ClusterId {
-    pub(crate) fn of(identity: &Identity) -> Self {
+    pub(crate) fn from_identity(identity: &Identity) -> Self {
         let cluster = Self::default();
         if identity.cluster_id != NO_CLUSTER {
             cluster.set(identity.cluster_id);

@@ -4,7 +4,7 @@
 //! enables.
 
 #[cfg(feature = "sabotage")]
-use base::faults::are_on;
+use base::faults::is_enabled;
 #[cfg(feature = "sabotage")]
 use ledger::rules::Rules;
 
@@ -24,11 +24,11 @@ pub(crate) fn is_sync_skipped() -> bool {
 /// rule with that letter, and `clock-from-zero` disables rule (s).
 #[cfg(feature = "sabotage")]
 pub(crate) fn rules() -> Rules {
-    if are_on("clock-from-zero") {
+    if is_enabled("clock-from-zero") {
         return Rules::without('s');
     }
     let off = ["rule-a", "rule-b", "rule-c", "rule-d", "rule-e", "rule-f", "rule-g", "rule-k", "rule-u"]
         .into_iter()
-        .find(|name| are_on(name));
+        .find(|name| is_enabled(name));
     off.and_then(|name| name.chars().last()).map_or(Rules::ALL, Rules::without)
 }

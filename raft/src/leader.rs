@@ -10,7 +10,7 @@
 mod entry_split;
 mod pipeline;
 
-use crate::group::{Group, Leadership, ProposeError, Role};
+use crate::group::{ConsensusError, Group, Leadership, Role};
 use crate::ledger_time::LedgerTime;
 use crate::network::{LeaderConnection, Routes, propose};
 use crate::replica::Replica;
@@ -19,12 +19,12 @@ use crate::store::MAX_PAYLOAD_BYTES;
 use base::clock;
 use entry_split::PartOutcomes;
 use futures_util::future::BoxFuture;
-use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply};
+use ledger::entry::{ApplyResult, Entry, LogPos, NodeMessage, Op, Outcome, Reply};
 use ledger::model::NodeId;
 use ledger::policy::{Config, Plan, Policy};
 use ledger::state::State;
-use ledger::time::{Boot, Stamp};
-use pipeline::{Completed, Pipeline};
+use ledger::time::{BootTime, Stamp};
+use pipeline::{CompletedEntry, Pipeline};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,15 +36,15 @@ use tokio::task::JoinHandle;
 const CONTACTS_MAX: usize = 64;
 
 /// The interval at which the leader checks that only voters own shares of pools. Local; no network is involved.
-const OWNERS_EVERY_US: u64 = 1_000_000;
+const OWNER_CHECK_INTERVAL_US: u64 = 1_000_000;
 
 /// The time for which the loop sleeps when nothing is due. Any message wakes it.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_SLEEP: Duration = Duration::from_secs(1);
 
 /// The reason why proposed operations returned no outcomes. The variants are distinguished by what the caller should do
 /// next.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unproposed {
+pub enum ProposeError {
     /// This node is not the leader, and no operation was applied. The caller should retry with the leader.
     #[error("this node is not the leader")]
     NotLeader {
@@ -78,12 +78,12 @@ impl fmt::Debug for Leader {
 }
 
 enum Message {
-    Contact(Box<Contact>),
+    Contact(Box<NodeMessage>),
     Ops(Vec<Op>, OutcomeSender),
 }
 
 /// The channel that receives the index of an entry and the outcomes of its operations.
-type OutcomeSender = oneshot::Sender<Result<(u64, Vec<Outcome>), Unproposed>>;
+type OutcomeSender = oneshot::Sender<Result<(u64, Vec<Outcome>), ProposeError>>;
 
 /// The leader loop's inbox. It receives this node's messages, and also other nodes' messages while this node is the
 /// leader.
@@ -101,7 +101,7 @@ impl fmt::Debug for LeaderInbox {
 }
 
 impl LeaderInbox {
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leadership.borrow().is_leader
     }
 
@@ -109,15 +109,15 @@ impl LeaderInbox {
         &self.routes
     }
 
-    pub(crate) fn contact(&self, contact: Contact) {
+    pub(crate) fn contact(&self, contact: NodeMessage) {
         // The loop runs until the process exits, so a send error can be ignored.
         let _ = self.inbox.send(Message::Contact(Box::new(contact)));
     }
 
-    pub(crate) async fn propose(&self, ops: Vec<Op>) -> Result<(u64, Vec<Outcome>), Unproposed> {
+    pub(crate) async fn propose(&self, ops: Vec<Op>) -> Result<(u64, Vec<Outcome>), ProposeError> {
         let (answer, outcome) = oneshot::channel();
         let _ = self.inbox.send(Message::Ops(ops, answer));
-        outcome.await.unwrap_or(Err(Unproposed::Indeterminate))
+        outcome.await.unwrap_or(Err(ProposeError::Indeterminate))
     }
 }
 
@@ -128,7 +128,7 @@ pub type OnReply = Box<dyn Fn(Reply) + Send + Sync>;
 ///
 /// This takes at most three round trips on an open connection, which is a fraction of the timeout at any supported
 /// distance.
-const CATCH_UP: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Leader {
     /// Starts the leader loop for a cluster member.
@@ -140,10 +140,10 @@ impl Leader {
         let inversion_us_max = Arc::new(AtomicU64::new(0));
         let leader_inbox = LeaderInbox { inbox, routes: Routes::default(), leadership: group.leadership() };
         let finder = group.clone();
-        let find = Arc::new(move |node| finder.address_of(node));
+        let find = Arc::new(move |node| finder.member_address(node));
         let connection =
             LeaderConnection::start(group.jobs(), group.dial().clone(), find, group.leadership(), on_reply.clone());
-        let rounds = Rounds {
+        let rounds = LeaderLoop {
             leadership: group.leadership(),
             routes: leader_inbox.routes.clone(),
             group: group.clone(),
@@ -153,7 +153,7 @@ impl Leader {
             on_reply,
             depths,
             inversion_us_max: inversion_us_max.clone(),
-            owners_due: Boot(0),
+            owners_due: BootTime(0),
             stepping_aside: None,
             term: None,
             pipeline: Pipeline::default(),
@@ -164,44 +164,45 @@ impl Leader {
     }
 
     /// Sends a contact to the leader. Only a reply, if there is one, confirms that the contact arrived.
-    pub fn contact(&self, contact: Contact) {
-        if self.leader_inbox.leads() { self.leader_inbox.contact(contact) } else { self.connection.send(&contact) }
+    pub fn contact(&self, contact: NodeMessage) {
+        if self.leader_inbox.is_leader() { self.leader_inbox.contact(contact) } else { self.connection.send(&contact) }
     }
 
     /// Returns a receiver that is notified when the leader changes or a new connection to the leader is established.
     /// Earlier messages might have been lost.
-    pub fn reconnected(&self) -> watch::Receiver<()> {
-        self.connection.renewed()
+    pub fn watch_reconnects(&self) -> watch::Receiver<()> {
+        self.connection.watch_reconnects()
     }
 
     /// Proposes operations through the current leader and returns their outcomes, after waiting for this node's copy of
     /// the ledger to apply them.
     ///
     /// # Errors
-    /// Returns an [`Unproposed`] error if the operations were not applied or their outcome is unknown.
-    pub fn propose(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, Unproposed>> {
+    /// Returns an [`ProposeError`] error if the operations were not applied or their outcome is unknown.
+    pub fn propose(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
             // A node that has left the cluster no longer learns about leader changes.
             if let Some(why) = self.group.fatal().borrow().clone() {
-                return Err(Unproposed::Stopped(why));
+                return Err(ProposeError::Stopped(why));
             }
             let leadership = *self.leader_inbox.leadership.borrow();
             let elsewhere = leadership.leader.filter(|_| !leadership.is_leader);
-            let Some((leader, address)) = elsewhere.and_then(|leader| Some((leader, self.group.address_of(leader)?)))
+            let Some((leader, address)) =
+                elsewhere.and_then(|leader| Some((leader, self.group.member_address(leader)?)))
             else {
                 return self.leader_inbox.propose(ops).await.map(|(_, outcomes)| outcomes);
             };
             let mut outcomes = Vec::with_capacity(ops.len());
             let mut last = 0;
-            for part in entry_split::cut(ops, entry_split::OPS_BYTES_MAX) {
+            for part in entry_split::split(ops, entry_split::OPS_BYTES_MAX) {
                 let done = propose(self.group.dial(), leader, &address, part.ops).await;
                 // If an earlier part was committed, the error must not claim that nothing was applied.
-                let done = done.map_err(|error| if last > 0 { Unproposed::Indeterminate } else { error });
+                let done = done.map_err(|error| if last > 0 { ProposeError::Indeterminate } else { error });
                 let (index, more) = done?;
                 outcomes.extend(more);
                 last = index;
             }
-            if !self.group.applied(last, CATCH_UP).await {
+            if !self.group.wait_applied(last, CATCH_UP_TIMEOUT).await {
                 tracing::warn!(index = last, "this node has not yet applied the leader's latest changes for it");
             }
             Ok(outcomes)
@@ -210,13 +211,13 @@ impl Leader {
 
     /// Waits until this node's ledger includes everything that was acknowledged on any node before the call, so that a
     /// read is linearizable. Returns `false` if no majority is reachable.
-    pub fn catches_up(&self) -> BoxFuture<'_, bool> {
+    pub fn catch_up(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             #[cfg(feature = "sabotage")]
-            if base::faults::are_on("stale-read") {
+            if base::faults::is_enabled("stale-read") {
                 return true;
             }
-            self.group.catches_up(CATCH_UP).await
+            self.group.catch_up(CATCH_UP_TIMEOUT).await
         })
     }
 
@@ -227,12 +228,12 @@ impl Leader {
 
     /// Returns the current ledger time according to this node's clock.
     pub fn stamp(&self) -> Stamp {
-        self.clock.with(|clock| clock.stamp(Boot(clock::boot_us())))
+        self.clock.with_clock(|clock| clock.stamp(BootTime(clock::boot_us())))
     }
 
     /// Returns the number of queued requests in the cluster, by pool and effective priority. The list is empty unless
     /// this node is the leader.
-    pub fn waiting(&self) -> Vec<(ledger::model::PoolId, Vec<u64>)> {
+    pub fn queue_depths(&self) -> Vec<(ledger::model::PoolId, Vec<u64>)> {
         self.waiting.borrow().clone()
     }
 
@@ -248,7 +249,7 @@ impl Leader {
 }
 
 /// The state of the leader loop.
-struct Rounds {
+struct LeaderLoop {
     routes: Routes,
     group: Group<Replica>,
     leadership: watch::Receiver<Leadership>,
@@ -259,7 +260,7 @@ struct Rounds {
     depths: watch::Sender<Vec<(ledger::model::PoolId, Vec<u64>)>>,
     inversion_us_max: Arc<AtomicU64>,
     /// The time of the next check of which nodes own pool shares.
-    owners_due: Boot,
+    owners_due: BootTime,
     /// The most recent attempt to transfer leadership to another node.
     stepping_aside: Option<JoinHandle<()>>,
     /// The term in which this node is the leader. It is set once the node has started leading in that term.
@@ -274,18 +275,18 @@ struct PendingOps {
     answer: OutcomeSender,
 }
 
-impl Rounds {
+impl LeaderLoop {
     async fn run(mut self) {
         while let Some((contacts, asked)) = self.gather().await {
-            self.round(contacts, asked).await;
+            self.run_round(contacts, asked).await;
         }
     }
 
     /// Waits until a message arrives or a timer is due, and then collects the other pending messages. Returns `None` if
     /// the inbox is closed.
-    async fn gather(&mut self) -> Option<(Vec<Contact>, Vec<Message>)> {
+    async fn gather(&mut self) -> Option<(Vec<NodeMessage>, Vec<Message>)> {
         self.wait_for_pipeline().await;
-        let due = self.due();
+        let due = self.time_until_due();
         let first = tokio::select! {
             message = self.messages.recv() => Some(message?),
             () = tokio::time::sleep(due) => None,
@@ -296,7 +297,7 @@ impl Rounds {
             }
             changed = self.leadership.changed() => {
                 if changed.is_err() {
-                    tokio::time::sleep(IDLE).await;
+                    tokio::time::sleep(IDLE_SLEEP).await;
                 }
                 None
             }
@@ -334,17 +335,17 @@ impl Rounds {
         self.pipeline.stop();
     }
 
-    fn due(&self) -> Duration {
+    fn time_until_due(&self) -> Duration {
         if self.term.is_none() {
-            return IDLE;
+            return IDLE_SLEEP;
         }
-        let now = Boot(clock::boot_us());
-        let clock = self.clock.with(|clock| clock.clone());
-        let wake = with_planned_state(&self.group, &self.pipeline, |state| self.policy.wake(now, &clock, state));
-        wake.map_or(IDLE, |at| Duration::from_micros(at.0.saturating_sub(now.0)).min(IDLE))
+        let now = BootTime(clock::boot_us());
+        let clock = self.clock.with_clock(|clock| clock.clone());
+        let wake = with_planned_state(&self.group, &self.pipeline, |state| self.policy.next_wakeup(now, &clock, state));
+        wake.map_or(IDLE_SLEEP, |at| Duration::from_micros(at.0.saturating_sub(now.0)).min(IDLE_SLEEP))
     }
 
-    async fn round(&mut self, contacts: Vec<Contact>, messages: Vec<Message>) {
+    async fn run_round(&mut self, contacts: Vec<NodeMessage>, messages: Vec<Message>) {
         let leadership = *self.leadership.borrow();
         let is_in_term = leadership.is_leader && self.term == Some(leadership.term);
         if is_in_term && self.group.commit_round_trip().is_some() {
@@ -352,17 +353,17 @@ impl Rounds {
         } else {
             self.drain_pipeline().await;
         }
-        if !leadership.is_leader || !is_in_term && !self.begin_term(leadership.term).await {
+        if !leadership.is_leader || !is_in_term && !self.start_term(leadership.term).await {
             self.term = None;
-            refuse(messages, &Unproposed::NotLeader { leader: self.leadership.borrow().leader });
+            reject(messages, &ProposeError::NotLeader { leader: self.leadership.borrow().leader });
             return;
         }
-        let now = Boot(clock::boot_us());
-        let stamp = self.clock.with(|clock| clock.stamp(now));
+        let now = BootTime(clock::boot_us());
+        let stamp = self.clock.with_clock(|clock| clock.stamp(now));
         let policy = &mut self.policy;
         let mut plan =
             with_planned_state(&self.group, &self.pipeline, |state| policy.plan(now, stamp, state, contacts));
-        self.share_out(now, &mut plan);
+        self.reassign_shares(now, &mut plan);
         let asked = append(&mut plan, messages);
         if plan.ops.is_empty() {
             return;
@@ -371,7 +372,7 @@ impl Rounds {
         let entry = Entry { proposer_term: leadership.term, stamp, ops };
         let payload = proto::encode(&entry);
         if self.pipeline.state().is_some() && payload.len() <= MAX_PAYLOAD_BYTES {
-            let finish = |state: &State, applied: &Applied| self.policy.finish(state, plan, applied);
+            let finish = |state: &State, applied: &ApplyResult| self.policy.finish(state, plan, applied);
             self.pipeline.propose(&self.group, (&entry, payload), asked, finish);
         } else {
             self.drain_pipeline().await;
@@ -385,31 +386,31 @@ impl Rounds {
     ///
     /// A process that has just started can be elected before it has caught up. Without the wait, it would continue
     /// ledger time from its outdated copy.
-    async fn begin_term(&mut self, term: u64) -> bool {
-        if !self.group.has_caught_up_to_lead(term).await {
+    async fn start_term(&mut self, term: u64) -> bool {
+        if !self.group.wait_leader_ready(term).await {
             return false;
         }
-        let now = Boot(clock::boot_us());
+        let now = BootTime(clock::boot_us());
         let last = self.group.with_machine(|replica| replica.state().stamp());
-        self.clock.with(|clock| clock.lead(term, last, now));
-        self.policy.begin_term(term, now);
+        self.clock.with_clock(|clock| clock.start_term(term, last, now));
+        self.policy.start_term(term, now);
         self.term = Some(term);
         true
     }
 
     /// Reassigns pool shares to the current voters, and starts a leadership transfer if this node is leaving.
-    fn share_out(&mut self, now: Boot, plan: &mut Plan) {
+    fn reassign_shares(&mut self, now: BootTime, plan: &mut Plan) {
         if now < self.owners_due {
             return;
         }
-        self.owners_due = Boot(now.0 + OWNERS_EVERY_US);
+        self.owners_due = BootTime(now.0 + OWNER_CHECK_INTERVAL_US);
         let own = self.group.identity().node_id;
         // Run one transfer at a time. Otherwise, two successors would take leadership from each other and from the
         // current leader.
         let is_under_way = self.stepping_aside.as_ref().is_some_and(|attempt| !attempt.is_finished());
         if !is_under_way && self.group.with_machine(|replica| replica.is_leaving(own)) {
             let group = self.group.clone();
-            self.stepping_aside = Some(tokio::spawn(async move { group.step_aside().await }));
+            self.stepping_aside = Some(tokio::spawn(async move { group.step_down().await }));
         }
         let voters = self.group.members().into_iter().filter(|member| member.role == Role::Voter);
         let owners: Vec<NodeId> = voters.map(|member| NodeId(member.id)).collect();
@@ -424,32 +425,32 @@ impl Rounds {
 
     /// Commits the planned operations, split into several entries if they do not fit in one. The result has the log
     /// position of the last entry.
-    async fn commit(&mut self, entry: &Entry, payload: Vec<u8>) -> Result<Applied, ProposeError> {
+    async fn commit(&mut self, entry: &Entry, payload: Vec<u8>) -> Result<ApplyResult, ConsensusError> {
         match self.group.propose(payload).await {
-            Err(ProposeError::TooLarge { .. }) => {}
+            Err(ConsensusError::TooLarge { .. }) => {}
             done => return done.map(|(_, _, applied)| applied),
         }
         let mut gathered = PartOutcomes::new(entry.ops.len());
         let mut last = 0;
-        for part in entry_split::cut(entry.ops.clone(), entry_split::OPS_BYTES_MAX) {
+        for part in entry_split::split(entry.ops.clone(), entry_split::OPS_BYTES_MAX) {
             let (part, of) = gathered.next(part, entry);
             let (_, index, applied) = match self.group.propose(proto::encode(&part)).await {
                 // This single operation is too large for any entry. Skip it and continue with the others.
-                Err(error @ ProposeError::TooLarge { .. }) => {
+                Err(error @ ConsensusError::TooLarge { .. }) => {
                     tracing::error!(%error, "an operation was omitted from the Raft log");
                     continue;
                 }
                 // If an earlier part was committed, the error must not claim that nothing was applied.
-                done => done.map_err(|error| if last > 0 { ProposeError::Indeterminate } else { error })?,
+                done => done.map_err(|error| if last > 0 { ConsensusError::Indeterminate } else { error })?,
             };
             if applied.void {
                 return Ok(applied);
             }
-            gathered.note(&part, &of, applied);
+            gathered.record(&part, &of, applied);
             last = index;
         }
         let at = LogPos { term: entry.proposer_term, index: last };
-        Ok(Applied { at, outcomes: gathered.outcomes(), ..Applied::default() })
+        Ok(ApplyResult { at, outcomes: gathered.outcomes(), ..ApplyResult::default() })
     }
 
     /// Proposes one entry and waits for its commit.
@@ -465,12 +466,12 @@ impl Rounds {
         self.respond(result, replies, asked);
     }
 
-    fn complete(&self, completed: Completed) {
+    fn complete(&self, completed: CompletedEntry) {
         self.respond(completed.result, completed.replies, completed.asked);
     }
 
     /// Sends the replies of a round, and the outcomes of the operations that were proposed with it.
-    fn respond(&self, result: Result<Applied, ProposeError>, replies: Vec<Reply>, asked: Vec<PendingOps>) {
+    fn respond(&self, result: Result<ApplyResult, ConsensusError>, replies: Vec<Reply>, asked: Vec<PendingOps>) {
         let own = self.group.identity().node_id;
         // Remote replies go first, so that they travel while this node handles its own.
         let (own, others): (Vec<_>, Vec<_>) = replies.into_iter().partition(|reply| reply.who.node.0 == own);
@@ -479,15 +480,15 @@ impl Rounds {
         let result = result.map_err(|error| {
             tracing::warn!(%error, "failed to commit a log entry");
             match error {
-                ProposeError::NotLeader { leader } => Unproposed::NotLeader { leader },
-                ProposeError::Stopped(why) => Unproposed::Stopped(why),
-                ProposeError::Indeterminate => Unproposed::Indeterminate,
-                ProposeError::TooLarge { .. } => Unproposed::Stopped(error.to_string()),
+                ConsensusError::NotLeader { leader } => ProposeError::NotLeader { leader },
+                ConsensusError::Stopped(why) => ProposeError::Stopped(why),
+                ConsensusError::Indeterminate => ProposeError::Indeterminate,
+                ConsensusError::TooLarge { .. } => ProposeError::Stopped(error.to_string()),
             }
         });
         for PendingOps { first, count, answer } in asked {
             let outcomes = result.as_ref().map_err(Clone::clone).and_then(|applied| {
-                let outcomes = applied.outcomes.get(first..first + count).ok_or(Unproposed::Indeterminate)?;
+                let outcomes = applied.outcomes.get(first..first + count).ok_or(ProposeError::Indeterminate)?;
                 Ok((applied.at.index, outcomes.to_vec()))
             });
             let _ = answer.send(outcomes);
@@ -496,7 +497,7 @@ impl Rounds {
 
     fn publish_queues(&self) {
         self.inversion_us_max.store(self.policy.inversion_us_max(), Ordering::Relaxed);
-        let depths: Vec<_> = self.policy.depth().collect();
+        let depths: Vec<_> = self.policy.queue_depths().collect();
         self.depths.send_if_modified(|old| {
             let changed = *old != depths;
             *old = depths;
@@ -523,7 +524,7 @@ fn append(plan: &mut Plan, messages: Vec<Message>) -> Vec<PendingOps> {
     asked
 }
 
-fn refuse(messages: Vec<Message>, error: &Unproposed) {
+fn reject(messages: Vec<Message>, error: &ProposeError) {
     for message in messages {
         if let Message::Ops(_, answer) = message {
             let _ = answer.send(Err(error.clone()));

@@ -7,7 +7,7 @@
 use crate::disk;
 use base::clock;
 use jobs::{Job, Jobs, Reporter};
-use ledger::time::{Boot, Learned, LedgerClock, Stamp};
+use ledger::time::{BootTime, ClockSnapshot, LedgerClock, Stamp};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -19,10 +19,10 @@ const FILE: &str = "clock";
 const VERSION: u8 = 1;
 
 /// The interval at which the ledger time is saved if it has changed. Local; no network is involved.
-const EVERY: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The minimum advance of the clock offset within a term that causes the clock to be saved again.
-const NEAR_US: i64 = 10_000;
+const SAVE_THRESHOLD_US: i64 = 10_000;
 
 /// The ledger clock, which is derived from the entries that this node applies. Clones share the clock.
 #[derive(Clone, Debug)]
@@ -31,42 +31,42 @@ pub(crate) struct LedgerTime(Arc<Mutex<LedgerClock>>);
 /// The contents of the `clock` file: a version byte followed by this struct in bincode. An unreadable file is treated
 /// as missing.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct SavedClock {
     boot_id: String,
-    at: Boot,
-    learned: Learned,
+    at: BootTime,
+    learned: ClockSnapshot,
 }
 
 impl LedgerTime {
     /// Creates a clock that has not observed any entries.
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(LedgerClock::new(Stamp(0), Boot(clock::boot_us()), crate::rules()))))
+        Self(Arc::new(Mutex::new(LedgerClock::new(Stamp(0), BootTime(clock::boot_us()), crate::rules()))))
     }
 
     /// Creates a clock that resumes from the state that the previous process saved in `data_dir`, and keeps saving its
     /// state there. Must be called within a Tokio runtime.
-    pub(crate) fn kept_in(data_dir: &Path, jobs: &Jobs) -> Self {
+    pub(crate) fn open(data_dir: &Path, jobs: &Jobs) -> Self {
         let time = Self::new();
         let path = data_dir.join(FILE);
-        let known = Kept::load(&path);
+        let known = SavedClock::load(&path);
         if let Some(known) = known {
-            time.with(|clock| clock.go_on_from(known));
+            time.with_clock(|clock| clock.restore(known));
         }
         // A full disk is reported separately. Without the file, the clock resumes from the log.
         let job = Job::new("clock-file").reported_elsewhere().outlives_stores();
         let state = (Arc::downgrade(&time.0), path, known.unwrap_or_default());
-        jobs.supervise(job, state, |(clock, path, kept), reporter| Box::pin(keep(clock, path, kept, reporter)));
+        jobs.supervise(job, state, |(clock, path, kept), reporter| Box::pin(persist(clock, path, kept, reporter)));
         time
     }
 
     /// Calls `work` with the locked clock.
-    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
+    pub(crate) fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
         work(&mut self.0.lock())
     }
 }
 
-impl Kept {
-    fn load(path: &Path) -> Option<Learned> {
+impl SavedClock {
+    fn load(path: &Path) -> Option<ClockSnapshot> {
         let bytes = std::fs::read(path).ok()?;
         let body = bytes.strip_prefix(&[VERSION])?;
         let (kept, _): (Self, usize) = bincode::serde::decode_from_slice(body, bincode::config::standard()).ok()?;
@@ -74,25 +74,25 @@ impl Kept {
         (is_of_this_boot && kept.at.0 <= clock::boot_us()).then_some(kept.learned)
     }
 
-    fn save(path: &Path, learned: Learned) -> io::Result<()> {
-        let kept = Self { boot_id: clock::boot_id(), at: Boot(clock::boot_us()), learned };
+    fn save(path: &Path, learned: ClockSnapshot) -> io::Result<()> {
+        let kept = Self { boot_id: clock::boot_id(), at: BootTime(clock::boot_us()), learned };
         let bytes = bincode::serde::encode_to_vec(&kept, bincode::config::standard()).map_err(io::Error::other)?;
         disk::write_atomic(path, &[&[VERSION], &bytes])
     }
 }
 
 /// Saves the clock whenever it has changed noticeably, until the clock is dropped.
-async fn keep(clock: &Weak<Mutex<LedgerClock>>, path: &Path, kept: &mut Learned, reporter: &Reporter) {
+async fn persist(clock: &Weak<Mutex<LedgerClock>>, path: &Path, kept: &mut ClockSnapshot, reporter: &Reporter) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(SAVE_INTERVAL).await;
         let Some(time) = clock.upgrade().map(LedgerTime) else { return };
-        let learned = time.with(|clock| clock.learned());
-        if learned.term == kept.term && learned.offset_us - kept.offset_us < NEAR_US {
+        let learned = time.with_clock(|clock| clock.snapshot());
+        if learned.term == kept.term && learned.offset_us - kept.offset_us < SAVE_THRESHOLD_US {
             reporter.success();
             continue;
         }
         let path = path.to_owned();
-        let saved = jobs::blocking::run(move || Kept::save(&path, learned)).await;
+        let saved = jobs::blocking::run(move || SavedClock::save(&path, learned)).await;
         reporter.report(&saved);
         if saved.is_ok() {
             *kept = learned;
@@ -108,32 +108,32 @@ mod tests {
     fn the_next_process_resumes_the_clock_only_on_the_same_boot() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
-        assert_eq!(Kept::load(&path), None);
-        let learned = Learned { term: 7, offset_us: -5 };
-        Kept::save(&path, learned).unwrap();
-        assert_eq!(Kept::load(&path), Some(learned));
+        assert_eq!(SavedClock::load(&path), None);
+        let learned = ClockSnapshot { term: 7, offset_us: -5 };
+        SavedClock::save(&path, learned).unwrap();
+        assert_eq!(SavedClock::load(&path), Some(learned));
 
-        let write = |kept: Kept| {
+        let write = |kept: SavedClock| {
             let body = bincode::serde::encode_to_vec(kept, bincode::config::standard()).unwrap();
             std::fs::write(&path, [&[VERSION][..], &body].concat()).unwrap();
         };
-        write(Kept { boot_id: "before".into(), at: Boot(0), learned });
-        assert_eq!(Kept::load(&path), None);
-        write(Kept { boot_id: clock::boot_id(), at: Boot(u64::MAX), learned });
-        assert_eq!(Kept::load(&path), None, "this boot clock is another one");
+        write(SavedClock { boot_id: "before".into(), at: BootTime(0), learned });
+        assert_eq!(SavedClock::load(&path), None);
+        write(SavedClock { boot_id: clock::boot_id(), at: BootTime(u64::MAX), learned });
+        assert_eq!(SavedClock::load(&path), None, "this boot clock is another one");
         std::fs::write(&path, b"?").unwrap();
-        assert_eq!(Kept::load(&path), None);
+        assert_eq!(SavedClock::load(&path), None);
     }
 
     #[tokio::test]
     async fn the_clock_state_is_persisted() {
         let dir = tempfile::tempdir().unwrap();
-        let time = LedgerTime::kept_in(dir.path(), &Jobs::default());
-        time.with(|clock| clock.observe(3, Stamp(900_000_000), Boot(1_000)));
-        while Kept::load(&dir.path().join(FILE)).is_none() {
-            tokio::time::sleep(EVERY).await;
+        let time = LedgerTime::open(dir.path(), &Jobs::default());
+        time.with_clock(|clock| clock.observe(3, Stamp(900_000_000), BootTime(1_000)));
+        while SavedClock::load(&dir.path().join(FILE)).is_none() {
+            tokio::time::sleep(SAVE_INTERVAL).await;
         }
-        let next = LedgerTime::kept_in(dir.path(), &Jobs::default());
-        assert_eq!(next.with(|clock| clock.learned()), time.with(|clock| clock.learned()));
+        let next = LedgerTime::open(dir.path(), &Jobs::default());
+        assert_eq!(next.with_clock(|clock| clock.snapshot()), time.with_clock(|clock| clock.snapshot()));
     }
 }

@@ -32,11 +32,13 @@ pub mod upgrade;
 pub use backup::Backup;
 pub use group::Group;
 pub use identity::Identity;
-pub use leader::{Leader, Unproposed};
-pub use network::{AnswerSource, KnownSetting, Setting, Settings, SettingsMessage, TlsFiles, Version, node_named_in};
+pub use leader::{Leader, ProposeError};
+pub use network::{
+    KnownSetting, ResponseSource, Setting, Settings, SettingsMessage, TlsFiles, Version, certificate_node_id,
+};
 pub use replaced_clusters::ReplacementStatus;
 pub use replica::{Replica, Versions};
-pub use state_machine::{Applied, Machine, Stop};
+pub use state_machine::{ApplyResult, FatalError, Machine};
 pub use store::MAX_PAYLOAD_BYTES;
 pub use types::NodeId;
 

@@ -44,7 +44,7 @@ impl DiskTimes {
 
     /// Returns `settings` with hooks that record disk latency in these histograms.
     #[must_use]
-    pub fn on(&self, settings: Settings) -> Settings {
+    pub fn instrument(&self, settings: Settings) -> Settings {
         Settings { on_append: Some(hook(&self.append)), on_fsync: Some(hook(&self.fsync)), ..settings }
     }
 }
@@ -148,7 +148,7 @@ impl Collector for MemberGauges {
         for (node, ahead_us) in self.group.clocks().ahead_us {
             self.clocks.with_label_values(&[node.to_string()]).set(ahead_us as f64 / 1e6);
         }
-        self.stalled.inc_by((self.group.stalled().as_secs_f64() - self.stalled.get()).max(0.0));
+        self.stalled.inc_by((self.group.total_stall_time().as_secs_f64() - self.stalled.get()).max(0.0));
         let watched: [&dyn Collector; 3] = [&self.certificates, &self.clocks, &self.stalled];
         let watched = watched.into_iter().flat_map(Collector::collect);
         self.gauges().into_iter().flat_map(Collector::collect).chain(watched).collect()
@@ -166,7 +166,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let registry = Registry::new();
         let times = DiskTimes::new(&registry).unwrap();
-        let group = Group::start(times.on(quick(dir.path())), Tape::default()).await.unwrap();
+        let group = Group::start(times.instrument(quick(dir.path())), Tape::default()).await.unwrap();
         register(&registry, &group).unwrap();
         let (term, index, _) = group.propose(b"abc".to_vec()).await.unwrap();
         group.leadership().wait_for(|now| now.is_leader).await.unwrap();

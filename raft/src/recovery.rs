@@ -32,11 +32,11 @@ use crate::types::{LogId, Membership, Node, NodeId, SnapshotMeta, StoredMembersh
 const READ_BYTES: usize = 1 << 20;
 
 /// The maximum time to wait for the last readers of a store.
-const CLOSING: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's data directory, ID and peer address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeLocation {
     /// The data directory.
     pub data_dir: PathBuf,
     /// The node's ID.
@@ -45,9 +45,9 @@ pub struct Place {
     pub addr: String,
 }
 
-impl Place {
+impl NodeLocation {
     /// Returns the data directory, ID and peer address of the node that `config` describes.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         let node = config.node.id;
         let listen = config.peer.listen.clone();
         let own = config.members().unwrap_or_default().into_iter().find(|member| member.id == node);
@@ -73,7 +73,7 @@ pub struct DiskContents {
 
 /// The cluster that a recovery or a restore created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewGroup {
+pub struct NewCluster {
     /// The new, randomly generated cluster ID.
     pub cluster_id: [u8; 16],
     /// The ID of the only member.
@@ -100,9 +100,9 @@ impl Dir {
     }
 
     async fn close(self) {
-        let closing = self.store.closing();
+        let closing = self.store.close_notice();
         drop(self.store);
-        if !closing.closed(CLOSING).await {
+        if !closing.wait_closed(CLOSE_TIMEOUT).await {
             tracing::warn!("the Raft log is still being read");
         }
     }
@@ -114,9 +114,9 @@ impl Dir {
         if let Some(newest) = self.snapshots.newest()? {
             applier.restore(&newest.meta, &newest.snapshot)?;
         }
-        let (_, last) = self.store.ends()?;
+        let (_, last) = self.store.log_bounds()?;
         let end = last.map_or(0, |id| id.index + 1);
-        let mut next = applier.applied().map_or(0, |index| index + 1);
+        let mut next = applier.applied_index().map_or(0, |index| index + 1);
         while next < end {
             let entries = self.store.entries(next..end, READ_BYTES)?;
             if entries.first().is_none_or(|first| first.log_id.index != next) {
@@ -132,9 +132,9 @@ impl Dir {
 
     /// Creates a cluster with `place` as its only member and `body` as its state at log position `last`. Returns the
     /// new cluster ID.
-    async fn begin_anew(
+    async fn create_cluster(
         &self,
-        place: &Place,
+        place: &NodeLocation,
         last: LogId,
         uuid: [u8; 16],
         body: &[u8],
@@ -159,12 +159,12 @@ impl Dir {
     }
 }
 
-fn damaged(path: &Path, error: &io::Error) -> StartError {
+fn corruption_error(path: &Path, error: &io::Error) -> StartError {
     StartError::Damaged { path: path.to_owned(), reason: error.to_string() }
 }
 
 /// Reads the node's identity from a data directory.
-fn identity_of(data_dir: &Path) -> Result<Identity, StartError> {
+fn read_identity(data_dir: &Path) -> Result<Identity, StartError> {
     let path = data_dir.join(identity::FILE);
     let known = Identity::read(&path).map_err(|reason| StartError::Damaged { path: path.clone(), reason })?;
     known.ok_or(StartError::NoData { path: data_dir.to_owned() })
@@ -176,15 +176,15 @@ fn identity_of(data_dir: &Path) -> Result<Identity, StartError> {
 /// Returns a [`StartError`] if the directory is in use, or if its data is missing, corrupt or unreadable.
 pub fn examine(data_dir: &Path) -> BoxFuture<'_, Result<DiskContents, StartError>> {
     Box::pin(async move {
-        let identity = identity_of(data_dir)?;
+        let identity = read_identity(data_dir)?;
         let dir = Dir::open(data_dir)?;
-        let remains = remains(&dir, &identity).map_err(|error| damaged(data_dir, &error));
+        let remains = disk_contents(&dir, &identity).map_err(|error| corruption_error(data_dir, &error));
         dir.close().await;
         remains
     })
 }
 
-fn remains(dir: &Dir, identity: &Identity) -> io::Result<DiskContents> {
+fn disk_contents(dir: &Dir, identity: &Identity) -> io::Result<DiskContents> {
     let (applier, last) = dir.replay()?;
     let members = applier.members();
     let members = members.membership();
@@ -202,28 +202,28 @@ fn remains(dir: &Dir, identity: &Identity) -> io::Result<DiskContents> {
 ///
 /// # Errors
 /// Returns a [`StartError`] if the data cannot be read or rewritten. Calling the function again resumes the recovery.
-pub fn recover(place: &Place) -> BoxFuture<'_, Result<NewGroup, StartError>> {
+pub fn recover(place: &NodeLocation) -> BoxFuture<'_, Result<NewCluster, StartError>> {
     Box::pin(async move {
-        let identity = identity_of(&place.data_dir)?;
+        let identity = read_identity(&place.data_dir)?;
         let found = identity.node_id;
         let expected = place.node;
         if found != expected {
             return Err(StartError::OtherNode { path: place.data_dir.clone(), found, expected });
         }
         let dir = Dir::open(&place.data_dir)?;
-        let renewed = renew(&dir, place, &identity).await;
+        let renewed = recover_dir(&dir, place, &identity).await;
         dir.close().await;
         renewed
     })
 }
 
-async fn renew(dir: &Dir, place: &Place, identity: &Identity) -> Result<NewGroup, StartError> {
-    let (applier, last) = dir.replay().map_err(|error| damaged(&place.data_dir, &error))?;
+async fn recover_dir(dir: &Dir, place: &NodeLocation, identity: &Identity) -> Result<NewCluster, StartError> {
+    let (applier, last) = dir.replay().map_err(|error| corruption_error(&place.data_dir, &error))?;
     let last = last.ok_or_else(|| StartError::NoData { path: place.data_dir.clone() })?;
     let (body, digest) = applier.with_machine(|machine| (machine.snapshot(), machine.digest().1));
     let before = Some((identity.cluster_id, ReplacementStatus::Now));
-    let cluster_id = dir.begin_anew(place, last, identity.store_uuid, &body, before).await?;
-    Ok(NewGroup { cluster_id, node: place.node, last: (last.leader_id.term, last.index), digest })
+    let cluster_id = dir.create_cluster(place, last, identity.store_uuid, &body, before).await?;
+    Ok(NewCluster { cluster_id, node: place.node, last: (last.leader_id.term, last.index), digest })
 }
 
 /// Creates a data directory for the first node of a new cluster, with the state from a backup.
@@ -232,21 +232,25 @@ async fn renew(dir: &Dir, place: &Place, identity: &Identity) -> Result<NewGroup
 ///
 /// # Errors
 /// Returns a [`StartError`] if the directory already contains a node's data, the backup is unusable, or a write fails.
-pub fn restore<'a>(place: &'a Place, backup: &'a Backup, beside: bool) -> BoxFuture<'a, Result<NewGroup, StartError>> {
+pub fn restore<'a>(
+    place: &'a NodeLocation,
+    backup: &'a Backup,
+    beside: bool,
+) -> BoxFuture<'a, Result<NewCluster, StartError>> {
     Box::pin(async move {
         let at = |error| StartError::io(&place.data_dir, error);
         if place.data_dir.join(identity::FILE).exists() || place.data_dir.join("raft").exists() {
             return Err(StartError::NotEmpty { path: place.data_dir.clone() });
         }
         let mut machine = Replica::new();
-        let unreadable = |stop: crate::Stop| StartError::Consensus(stop.0);
+        let unreadable = |stop: crate::FatalError| StartError::Consensus(stop.0);
         backup.restore_into(&mut machine).map_err(unreadable)?;
         let last =
             backup.snapshot.meta.last_log_id.ok_or_else(|| StartError::Consensus("the backup is empty".into()))?;
         fs::create_dir_all(&place.data_dir).map_err(at)?;
         // The ledger remembers earlier incarnations of this node ID, and treats messages from a lower incarnation as
         // stale.
-        let lives = machine.state().node(LedgerNode(place.node)).map_or(0, ledger::state::NodeRow::life);
+        let lives = machine.state().node(LedgerNode(place.node)).map_or(0, ledger::state::NodeRow::start_count);
         incarnation::set(&place.data_dir, lives).map_err(at)?;
         let dir = Dir::open(&place.data_dir)?;
         let uuid = start::random()?;
@@ -255,10 +259,10 @@ pub fn restore<'a>(place: &'a Place, backup: &'a Backup, beside: bool) -> BoxFut
             // The next term must be higher than the term of the last entry.
             dir.store.save_vote(&Vote::new(last.leader_id.term, place.node)).await.map_err(at)?;
             let before = (!beside).then_some((backup.cluster_id, ReplacementStatus::IfSilent));
-            dir.begin_anew(place, last, uuid, &backup.snapshot.snapshot, before).await
+            dir.create_cluster(place, last, uuid, &backup.snapshot.snapshot, before).await
         };
         let made = made.await;
         dir.close().await;
-        Ok(NewGroup { cluster_id: made?, node: place.node, last: backup.last(), digest: machine.digest().1 })
+        Ok(NewCluster { cluster_id: made?, node: place.node, last: backup.last(), digest: machine.digest().1 })
     })
 }

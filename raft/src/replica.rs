@@ -4,11 +4,11 @@
 //! an entry, the node leaves the cluster, because skipping the entry would make the copies diverge.
 
 use crate::ledger_time::LedgerTime;
-use crate::state_machine::{Applied, Machine, Stop};
+use crate::state_machine::{ApplyResult, FatalError, Machine};
 use base::clock;
 use ledger::entry::{Effect, LogPos};
 use ledger::state::{State, form};
-use ledger::time::{Boot, Stamp};
+use ledger::time::{BootTime, Stamp};
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::sync::{broadcast, watch};
 
 /// The format version of the digested state. It stays the same across snapshot formats, because a new field affects the
 /// digest only once it is used.
-const DIGEST_FORM: u32 = 10;
+const DIGEST_FORMAT: u32 = 10;
 
 /// This node's copy of the ledger.
 #[derive(Debug)]
@@ -52,10 +52,10 @@ pub struct Versions {
     pub models: u64,
 }
 
-/// The number of entries between two recorded digests. `MARKS_MAX` digests are kept, which is enough for the slowest
+/// The number of entries between two recorded digests. `DIGESTS_MAX` digests are kept, which is enough for the slowest
 /// node to have reached the oldest digest.
-const MARK_EVERY: u64 = 64;
-const MARKS_MAX: usize = 64;
+const DIGEST_INTERVAL: u64 = 64;
+const DIGESTS_MAX: usize = 64;
 
 /// The maximum number of effects by which a slow subscriber can lag.
 const EFFECTS_MAX: usize = 1_024;
@@ -76,23 +76,23 @@ impl Replica {
 
     /// Creates an empty ledger whose clock resumes from the state that the previous process saved in `data_dir`.
     #[must_use]
-    pub fn kept_in(data_dir: &Path, jobs: &jobs::Jobs) -> Self {
-        Self { clock: LedgerTime::kept_in(data_dir, jobs), ..Self::new() }
+    pub fn with_data_dir(data_dir: &Path, jobs: &jobs::Jobs) -> Self {
+        Self { clock: LedgerTime::open(data_dir, jobs), ..Self::new() }
     }
 
     /// Creates an empty ledger that simulates a build with the given feature level.
     #[cfg(test)]
-    pub(crate) fn of_level(level: u32) -> Self {
+    pub(crate) fn with_level(level: u32) -> Self {
         Self { level, ..Self::new() }
     }
 
     /// Checks that this build supports the cluster's feature level. Without that support, this node's copy would
     /// diverge.
-    fn knows_enough(&self) -> Result<(), Stop> {
+    fn check_feature_level(&self) -> Result<(), FatalError> {
         let build = self.level;
         let group = self.state.level();
         if group > build {
-            return Err(Stop::new(format!(
+            return Err(FatalError::new(format!(
                 "the cluster is at feature level {group}, but this release supports only up to level {build}; upgrade \
                  this node"
             )));
@@ -100,7 +100,7 @@ impl Replica {
         if !ledger::LEVELS.contains(&group) {
             let next = "first run `gateway cluster upgrade finalize` with the build that wrote this data, or with a later \
                  build of the same release";
-            return Err(Stop::new(format!(
+            return Err(FatalError::new(format!(
                 "the cluster is at feature level {group}, which no release supports; {next}"
             )));
         }
@@ -135,13 +135,13 @@ impl Replica {
 
     /// Records the digest at the first entry of each block of `MARK_EVERY` indexes, regardless of where this node
     /// started applying the log.
-    fn mark(&mut self, before: u64) {
-        let index = self.state.at().index;
-        if index / MARK_EVERY == before / MARK_EVERY {
+    fn record_digest(&mut self, before: u64) {
+        let index = self.state.last_applied().index;
+        if index / DIGEST_INTERVAL == before / DIGEST_INTERVAL {
             return;
         }
-        self.marks.push_back((index, self.state.settle().0));
-        if self.marks.len() > MARKS_MAX {
+        self.marks.push_back((index, self.state.cache_digest().0));
+        if self.marks.len() > DIGESTS_MAX {
             self.marks.pop_front();
         }
     }
@@ -167,16 +167,16 @@ impl Default for Replica {
 }
 
 impl Machine for Replica {
-    fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<Applied, Stop> {
-        let entry = proto::decode(payload).map_err(|error| Stop::new(error.to_string()))?;
+    fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<ApplyResult, FatalError> {
+        let entry = proto::decode(payload).map_err(|error| FatalError::new(error.to_string()))?;
         // An entry is applied later than it is received, so the clock lags by that delay and never runs ahead. This
         // node's own entries do not affect the clock, because the node has been the leader since the start of their
         // term.
-        self.clock.with(|clock| clock.observe(term, entry.stamp, Boot(clock::boot_us())));
-        let before = self.state.at().index;
+        self.clock.with_clock(|clock| clock.observe(term, entry.stamp, BootTime(clock::boot_us())));
+        let before = self.state.last_applied().index;
         let applied = self.state.apply(LogPos { term, index }, &entry);
-        self.knows_enough()?;
-        self.mark(before);
+        self.check_feature_level()?;
+        self.record_digest(before);
         self.publish();
         for effect in &applied.effects {
             // There might be no subscribers.
@@ -190,11 +190,12 @@ impl Machine for Replica {
     /// Layout: the format (1 byte), the digest (16 bytes, little-endian), the state in bincode, and the model replicas,
     /// if there are any.
     fn snapshot(&self) -> Vec<u8> {
-        let form = form::of_level(self.state.level());
-        let mut bytes = vec![form::mark(form)];
+        let form = form::for_level(self.state.level());
+        let mut bytes = vec![form::marker(form)];
         bytes.extend_from_slice(&self.state.digest().0.to_le_bytes());
         // Encoding cannot fail, because bincode supports every type in the state and the output is a vector.
-        let encoded = form::within(form, || bincode::serde::encode_to_vec(&self.state, bincode::config::standard()));
+        let encoded =
+            form::with_format(form, || bincode::serde::encode_to_vec(&self.state, bincode::config::standard()));
         bytes.extend(encoded.expect("the ledger's rows are plain data"));
         if !self.state.replicas().is_empty() {
             let encoded = bincode::serde::encode_to_vec(self.state.replicas(), bincode::config::standard());
@@ -204,15 +205,15 @@ impl Machine for Replica {
     }
 
     fn digest(&self) -> (u64, u128) {
-        (self.state.at().index, self.state.digest().0)
+        (self.state.last_applied().index, self.state.digest().0)
     }
 
-    fn marks(&self) -> Vec<(u64, u128)> {
+    fn recent_digests(&self) -> Vec<(u64, u128)> {
         self.marks.iter().copied().collect()
     }
 
-    fn form(&self) -> u32 {
-        DIGEST_FORM
+    fn digest_format(&self) -> u32 {
+        DIGEST_FORMAT
     }
 
     fn is_intact(&self) -> bool {
@@ -227,33 +228,35 @@ impl Machine for Replica {
         (self.level, self.state.level())
     }
 
-    fn knows(&self, node: u64) -> bool {
+    fn is_known_node(&self, node: u64) -> bool {
         self.state.node(ledger::model::NodeId(node)).is_some()
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), Stop> {
-        let damaged = || Stop::new("failed to decode the cluster state snapshot");
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), FatalError> {
+        let damaged = || FatalError::new("failed to decode the cluster state snapshot");
         let (&mark, rest) = bytes.split_first().ok_or_else(damaged)?;
-        let unknown = || Stop::new(format!("the snapshot has a format that this release does not support: {mark}"));
-        let form = form::of_mark(mark).ok_or_else(unknown)?;
+        let unknown =
+            || FatalError::new(format!("the snapshot has a format that this release does not support: {mark}"));
+        let form = form::from_marker(mark).ok_or_else(unknown)?;
         let (digest, encoded) = rest.split_first_chunk::<16>().ok_or_else(damaged)?;
-        let decoded = form::within(form, || bincode::serde::decode_from_slice(encoded, bincode::config::standard()));
+        let decoded =
+            form::with_format(form, || bincode::serde::decode_from_slice(encoded, bincode::config::standard()));
         let (mut state, read): (State, usize) = decoded.map_err(|_| damaged())?;
         if read < encoded.len() {
             let decoded = bincode::serde::decode_from_slice(&encoded[read..], bincode::config::standard());
             state = state.with_replicas(decoded.map_err(|_| damaged())?.0);
         }
-        if state.settle().0 != u128::from_le_bytes(*digest) {
-            return Err(Stop::new("the cluster state snapshot does not match its digest"));
+        if state.cache_digest().0 != u128::from_le_bytes(*digest) {
+            return Err(FatalError::new("the cluster state snapshot does not match its digest"));
         }
         #[cfg(feature = "sabotage")]
-        let state = state.under(crate::rules());
+        let state = state.with_rules(crate::rules());
         self.state = state;
         self.marks.clear();
-        self.knows_enough()?;
-        let term = self.state.at().term;
+        self.check_feature_level()?;
+        let term = self.state.last_applied().term;
         let stamp = self.state.stamp();
-        self.clock.with(|clock| clock.observe(term, stamp, Boot(clock::boot_us())));
+        self.clock.with_clock(|clock| clock.observe(term, stamp, BootTime(clock::boot_us())));
         self.publish();
         Ok(())
     }

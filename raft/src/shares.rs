@@ -6,7 +6,7 @@
 use base::clock;
 use ledger::model::{DegradedMode, PoolId, PoolLimits};
 use ledger::state::form;
-use ledger::time::Boot;
+use ledger::time::BootTime;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub struct OwnShares {
     pub pools: Vec<OwnPool>,
     /// The ID of the current machine boot. Requests from an earlier boot might be in flight until `permits_from`.
     boot_id: String,
-    permits_from: Boot,
+    permits_from: BootTime,
 }
 
 /// The information about a pool that a node has without contacting other nodes.
@@ -67,7 +67,7 @@ impl OwnShares {
         if known.boot_id != boot_id {
             let longest = known.pools.iter().map(|pool| pool.request_us_max).max().unwrap_or(0);
             // Add a margin in case the clock runs slightly fast.
-            known.permits_from = Boot(clock::boot_us().saturating_add(longest).saturating_add(longest / 1_000));
+            known.permits_from = BootTime(clock::boot_us().saturating_add(longest).saturating_add(longest / 1_000));
             known.boot_id = boot_id.to_owned();
             known.save(data_dir)?;
         }
@@ -80,7 +80,7 @@ impl OwnShares {
 
     /// Returns a copy with the given pools, which reflect the ledger at `pools_version`.
     #[must_use]
-    pub fn with(&self, pools_version: u64, pools: Vec<OwnPool>) -> Self {
+    pub fn with_pools(&self, pools_version: u64, pools: Vec<OwnPool>) -> Self {
         Self { pools_version, pools, ..self.clone() }
     }
 
@@ -91,7 +91,7 @@ impl OwnShares {
             return None;
         }
         let read = || bincode::serde::decode_from_slice(body, bincode::config::standard());
-        form::within(version, read).ok().map(|(known, _)| known)
+        form::with_format(version, read).ok().map(|(known, _)| known)
     }
 
     /// Saves the shares to the `shares` file so that they survive a power loss.
@@ -102,12 +102,12 @@ impl OwnShares {
     /// Returns an error if a file system operation fails. The file is never left partially written.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let write = || bincode::serde::encode_to_vec(self, bincode::config::standard());
-        let body = form::within(VERSION, write).map_err(io::Error::other)?;
+        let body = form::with_format(VERSION, write).map_err(io::Error::other)?;
         crate::disk::write_atomic(&data_dir.join(FILE), &[&[VERSION], &crc32fast::hash(&body).to_le_bytes(), &body])
     }
 
     /// Returns the boot clock time from which the permits in the shares can be used.
-    pub fn permits_from(&self) -> Boot {
+    pub fn permits_from(&self) -> BootTime {
         self.permits_from
     }
 }
@@ -115,12 +115,12 @@ impl OwnShares {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use support::Stored;
+    use support::StorageFixture;
 
     #[test]
     fn files_from_earlier_builds_are_read_completely() {
         let mut versions = Vec::new();
-        for stored in Stored::all().unwrap() {
+        for stored in StorageFixture::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
             let bytes = std::fs::read(dir.path().join(FILE)).unwrap();

@@ -19,8 +19,8 @@ use crate::types::{LogId, Snapshot, SnapshotMeta};
 
 const MAGIC: &[u8; 8] = b"TKGWSNAP";
 const VERSION: u32 = 1;
-const FIXED: usize = 28;
-const KEEP: usize = 2;
+const FIXED_HEADER_BYTES: usize = 28;
+const RETAINED_SNAPSHOTS: usize = 2;
 
 /// The stored form of the log position and membership that a snapshot covers.
 #[derive(bincode::Encode, bincode::Decode)]
@@ -31,7 +31,7 @@ struct Header {
 
 /// The reason why no snapshot can be used to restore the entries that were purged from the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unusable {
+pub(crate) enum UnusableSnapshot {
     /// A file system operation failed.
     #[error("{0}")]
     Io(String),
@@ -73,12 +73,12 @@ impl Snapshots {
     /// between that snapshot and the log.
     ///
     /// # Errors
-    /// Returns [`Unusable`] if the log was purged beyond the last readable snapshot, or if a file system operation
+    /// Returns [`UnusableSnapshot`] if the log was purged beyond the last readable snapshot, or if a file system operation
     /// fails.
-    pub(crate) fn settle(&self, purged: Option<LogId>) -> Result<(), Unusable> {
+    pub(crate) fn recover(&self, purged: Option<LogId>) -> Result<(), UnusableSnapshot> {
         let mut damage = String::new();
         let mut reached = None;
-        for path in self.newest_first().map_err(|error| Unusable::Io(error.to_string()))? {
+        for path in self.newest_first().map_err(|error| UnusableSnapshot::Io(error.to_string()))? {
             match read(&path) {
                 Ok(snapshot) => {
                     reached = snapshot.meta.last_log_id;
@@ -88,12 +88,12 @@ impl Snapshots {
                     tracing::error!(file = %path.display(), %error, "failed to read a snapshot; trying an older one");
                     damage.push_str(&format!("; {} {error}", path.display()));
                     let aside = path.with_extension("damaged");
-                    fs::rename(&path, aside).map_err(|error| Unusable::Io(error.to_string()))?;
+                    fs::rename(&path, aside).map_err(|error| UnusableSnapshot::Io(error.to_string()))?;
                 }
             }
         }
         match purged {
-            Some(purged) if reached < Some(purged) => Err(Unusable::Gap { purged: purged.index, damage }),
+            Some(purged) if reached < Some(purged) => Err(UnusableSnapshot::Gap { purged: purged.index, damage }),
             _ => Ok(()),
         }
     }
@@ -120,21 +120,21 @@ impl Snapshots {
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read.
-    pub(crate) fn covered(&self) -> io::Result<Vec<u64>> {
-        Ok(self.newest_first()?.iter().filter_map(|path| index_of(path)).collect())
+    pub(crate) fn last_indexes(&self) -> io::Result<Vec<u64>> {
+        Ok(self.newest_first()?.iter().filter_map(|path| parse_index(path)).collect())
     }
 
     /// Reads the snapshot that covers the log up to `index`.
     ///
     /// # Errors
     /// Returns an error if the snapshot no longer exists, cannot be read or is corrupt.
-    pub(crate) fn at(&self, index: u64) -> io::Result<Snapshot> {
-        let path = self.newest_first()?.into_iter().find(|path| index_of(path) == Some(index));
+    pub(crate) fn read_at(&self, index: u64) -> io::Result<Snapshot> {
+        let path = self.newest_first()?.into_iter().find(|path| parse_index(path) == Some(index));
         read(&path.ok_or_else(|| io::Error::other(format!("the snapshot at index {index} no longer exists")))?)
     }
 
     /// Returns whether the latest snapshot ends at the same log position as `meta`.
-    pub(crate) fn newest_is(&self, meta: &SnapshotMeta) -> io::Result<bool> {
+    pub(crate) fn is_newest(&self, meta: &SnapshotMeta) -> io::Result<bool> {
         Ok(self.newest_first()?.first() == Some(&self.path(meta.last_log_id.as_ref())))
     }
 
@@ -157,11 +157,11 @@ impl Snapshots {
     }
 
     fn prune(&self) -> io::Result<()> {
-        self.newest_first()?.iter().skip(KEEP).try_for_each(fs::remove_file)
+        self.newest_first()?.iter().skip(RETAINED_SNAPSHOTS).try_for_each(fs::remove_file)
     }
 }
 
-fn index_of(path: &Path) -> Option<u64> {
+fn parse_index(path: &Path) -> Option<u64> {
     path.file_stem()?.to_str()?.split_once('-')?.0.parse().ok()
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn encode<'a>(meta: &SnapshotMeta, body: &'a [u8]) -> [Cow<'a, [u8]>;
     let last = meta.last_log_id.as_ref();
     let header = Header { last: last.map(StoredId::from), members: (&meta.last_membership).into() };
     let header = record::encode_meta_body(&header);
-    let mut fixed = Vec::with_capacity(FIXED);
+    let mut fixed = Vec::with_capacity(FIXED_HEADER_BYTES);
     fixed.extend_from_slice(MAGIC);
     fixed.extend_from_slice(&VERSION.to_le_bytes());
     fixed.extend_from_slice(&(header.len() as u32).to_le_bytes());
@@ -187,7 +187,7 @@ pub(crate) fn encode<'a>(meta: &SnapshotMeta, body: &'a [u8]) -> [Cow<'a, [u8]>;
 
 /// Decodes a snapshot file, or returns a description of why it is invalid.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Snapshot, String> {
-    let (fixed, rest) = bytes.split_first_chunk::<FIXED>().ok_or("is too short")?;
+    let (fixed, rest) = bytes.split_first_chunk::<FIXED_HEADER_BYTES>().ok_or("is too short")?;
     let number = |from: usize, to: usize| fixed[from..to].iter().rev().fold(0u64, |sum, b| sum << 8 | u64::from(*b));
     if &fixed[..8] != MAGIC {
         return Err("is not a snapshot".to_owned());
@@ -237,13 +237,13 @@ mod tests {
         for index in [5, 10, 15] {
             snapshots.write(&meta(index), &[index as u8; 100]).unwrap();
         }
-        assert_eq!(snapshots.newest_first().unwrap().len(), KEEP);
+        assert_eq!(snapshots.newest_first().unwrap().len(), RETAINED_SNAPSHOTS);
         // A crash while writing the next snapshot leaves a temporary file, which must not be treated as a snapshot.
         fs::write(snapshots.path(Some(&log_id(3, 20))).with_extension("tmp"), b"half").unwrap();
         let snapshots = Snapshots::open(dir.path()).unwrap();
         assert_eq!(newest_index(&snapshots), Some(15));
         assert_eq!(snapshots.newest().unwrap().unwrap().snapshot, [15; 100]);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), KEEP);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), RETAINED_SNAPSHOTS);
     }
 
     #[test]
@@ -256,9 +256,9 @@ mod tests {
         let mut bytes = fs::read(&path).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
         fs::write(&path, bytes).unwrap();
-        snapshots.settle(Some(log_id(3, 4))).unwrap();
+        snapshots.recover(Some(log_id(3, 4))).unwrap();
         assert_eq!(newest_index(&snapshots), Some(5));
-        assert!(matches!(snapshots.settle(Some(log_id(3, 6))), Err(Unusable::Gap { purged: 6, .. })));
+        assert!(matches!(snapshots.recover(Some(log_id(3, 6))), Err(UnusableSnapshot::Gap { purged: 6, .. })));
     }
 
     #[test]

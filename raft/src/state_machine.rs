@@ -4,18 +4,18 @@
 //! the same entries must produce the same state on every node and in every build.
 
 /// The result of applying one entry, which is returned to the proposer.
-pub type Applied = ledger::entry::Applied;
+pub type ApplyResult = ledger::entry::ApplyResult;
 
 /// A state machine that is driven by the log.
 pub trait Machine: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Applies the committed entry at the log position given by `term` and `index`.
     ///
-    /// A rejected operation is reported as a value in [`Applied`], never as an error.
+    /// A rejected operation is reported as a value in [`ApplyResult`], never as an error.
     ///
     /// # Errors
-    /// Returns [`Stop`] if this node cannot continue, e.g. because of an unknown event type or a violated invariant.
+    /// Returns [`FatalError`] if this node cannot continue, e.g. because of an unknown event type or a violated invariant.
     /// The node then leaves the cluster.
-    fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<Applied, Stop>;
+    fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<ApplyResult, FatalError>;
 
     /// Encodes the whole state in its canonical form.
     fn snapshot(&self) -> Vec<u8>;
@@ -24,12 +24,12 @@ pub trait Machine: std::any::Any + std::fmt::Debug + Send + Sync {
     fn digest(&self) -> (u64, u128);
 
     /// Returns digests from earlier log positions, oldest first. Every node uses the same positions.
-    fn marks(&self) -> Vec<(u64, u128)> {
+    fn recent_digests(&self) -> Vec<(u64, u128)> {
         Vec::new()
     }
 
     /// Returns the format of the digested state. Only digests of the same format can be compared.
-    fn form(&self) -> u32 {
+    fn digest_format(&self) -> u32 {
         0
     }
 
@@ -48,21 +48,21 @@ pub trait Machine: std::any::Any + std::fmt::Debug + Send + Sync {
 
     /// Returns whether the replicated state has ever included a node with this ID. Such an ID is never assigned to
     /// another node.
-    fn knows(&self, node: u64) -> bool;
+    fn is_known_node(&self, node: u64) -> bool;
 
     /// Replaces the entire state with an encoded snapshot.
     ///
     /// # Errors
-    /// Returns [`Stop`] if this build cannot decode the bytes.
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), Stop>;
+    /// Returns [`FatalError`] if this build cannot decode the bytes.
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), FatalError>;
 }
 
 /// A local fault that makes this node log an error and leave the cluster. The other nodes continue without it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Stop(pub String);
+pub struct FatalError(pub String);
 
-impl Stop {
+impl FatalError {
     /// Creates a fault with the given message.
     pub fn new(message: impl Into<String>) -> Self {
         Self(message.into())

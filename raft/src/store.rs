@@ -27,8 +27,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use self::ack_mark::{Mark, Progress};
-use self::flusher::{Done, Flusher, FsyncStats};
+use self::ack_mark::{AckMark, Progress};
+use self::flusher::{Flusher, FsyncStats, SyncCallback};
 pub(crate) use self::open::OpenError;
 use crate::fault::Fault;
 use crate::types::{Entry, LogId, Vote};
@@ -48,7 +48,7 @@ struct Inner {
     db: sled::Db,
     dir: PathBuf,
     flusher: Flusher,
-    mark: Arc<Mark>,
+    mark: Arc<AckMark>,
     fault: Fault,
     /// The first index that has not been purged. Entries below it might still await deletion, and must be hidden from
     /// readers.
@@ -66,7 +66,7 @@ impl CloseNotice {
     }
 
     /// Waits until the store is closed. Returns `false` on timeout.
-    pub(crate) async fn closed(&self, within: Duration) -> bool {
+    pub(crate) async fn wait_closed(&self, within: Duration) -> bool {
         let deadline = clock::boot() + within;
         while self.0.strong_count() > 0 {
             if clock::boot() > deadline {
@@ -86,13 +86,13 @@ impl Store {
     pub(crate) fn open(dir: &Path, fault: Fault, stats: Arc<FsyncStats>) -> Result<Self, OpenError> {
         let (db, file) = open::open(dir)?;
         let purged = match db.get(record::PURGED).map_err(|error| OpenError::sled(dir, error))? {
-            Some(bytes) => Some(record::decode_purged(&bytes).map_err(|error| OpenError::broken(dir, error))?),
+            Some(bytes) => Some(record::decode_purged(&bytes).map_err(|error| OpenError::corrupt(dir, error))?),
             None => None,
         };
         let first = purged.map_or(0, |id: LogId| id.index + 1);
         let io = |source| OpenError::Io { path: dir.to_owned(), source };
-        let mark = Arc::new(Mark::open(dir, reached(&db).map_err(io)?).map_err(io)?);
-        if let Some(missing) = mark.missing() {
+        let mark = Arc::new(AckMark::open(dir, read_progress(&db).map_err(io)?).map_err(io)?);
+        if let Some(missing) = mark.describe_missing() {
             return Err(OpenError::Damaged {
                 path: dir.to_owned(),
                 reason: format!("the Raft log is truncated: {missing}"),
@@ -116,16 +116,16 @@ impl Store {
     /// Saves the store's UUID durably.
     pub(crate) async fn save_uuid(&self, uuid: [u8; 16]) -> io::Result<()> {
         self.put(record::UUID, &record::encode_uuid(uuid))?;
-        self.synced().await
+        self.wait_synced().await
     }
 
     /// Returns `true` if the store has no vote and no log entries, including purged entries.
     pub(crate) fn is_blank(&self) -> io::Result<bool> {
-        Ok(self.vote()?.is_none() && self.ends()? == (None, None))
+        Ok(self.vote()?.is_none() && self.log_bounds()? == (None, None))
     }
 
     /// Returns the IDs of the last purged entry and the last entry.
-    pub(crate) fn ends(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
+    pub(crate) fn log_bounds(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
         let purged = self.get(record::PURGED)?;
         let purged = purged.map(|bytes| record::decode_purged(&bytes).map_err(io::Error::other)).transpose()?;
         let last = self.inner.db.range(self.keys_from(0)).next_back().transpose().map_err(io::Error::from)?;
@@ -144,8 +144,8 @@ impl Store {
     /// Saves a vote, and returns once it is durable.
     pub(crate) async fn save_vote(&self, vote: &Vote) -> io::Result<()> {
         self.put(record::VOTE, &record::encode_vote(vote))?;
-        self.inner.mark.grown(Progress { term: vote.leader_id.term, ..Progress::default() });
-        self.synced().await
+        self.inner.mark.record_progress(Progress { term: vote.leader_id.term, ..Progress::default() });
+        self.wait_synced().await
     }
 
     /// Reads the entries in `range` that still exist. Stops before `budget_bytes` is exceeded, but always includes the
@@ -159,18 +159,19 @@ impl Store {
         }
         let keys = record::entry_key(start)..record::entry_key(range.end);
         for item in self.inner.db.range(keys) {
-            let (key, value) = item.map_err(|error| self.failed("reading the log", error))?;
+            let (key, value) = item.map_err(|error| self.fatal_error("reading the log", error))?;
             bytes += value.len();
             if bytes > budget_bytes && !entries.is_empty() {
                 break;
             }
-            entries.push(record::decode_entry(&key, &value).map_err(|error| self.failed("reading the log", error))?);
+            entries
+                .push(record::decode_entry(&key, &value).map_err(|error| self.fatal_error("reading the log", error))?);
         }
         Ok(entries)
     }
 
     /// Appends entries. They are readable when this function returns, and durable when `done` is completed.
-    pub(crate) fn append(&self, entries: impl IntoIterator<Item = Entry>, done: Done) -> io::Result<()> {
+    pub(crate) fn append(&self, entries: impl IntoIterator<Item = Entry>, done: SyncCallback) -> io::Result<()> {
         let mut records = Vec::new();
         let mut log = Progress::default();
         for entry in entries {
@@ -180,7 +181,7 @@ impl Store {
             if value.len() > MAX_PAYLOAD_BYTES + record::OVERHEAD {
                 let bytes = value.len();
                 let limit = MAX_PAYLOAD_BYTES;
-                return Err(self.failed(
+                return Err(self.fatal_error(
                     "appending",
                     format!("entry {index} is {bytes} bytes, which exceeds the limit of {limit}"),
                 ));
@@ -195,7 +196,7 @@ impl Store {
             records.into_iter().for_each(|(key, value)| batch.insert(&key, value));
             self.apply(batch)?;
         }
-        self.inner.mark.grown(log);
+        self.inner.mark.record_progress(log);
         self.inner.flusher.sync(done);
         Ok(())
     }
@@ -205,13 +206,13 @@ impl Store {
         let end = last.map_or(0, |last| last + 1);
         let mut batch = sled::Batch::default();
         for key in self.inner.db.range(self.keys_from(end)).keys() {
-            batch.remove(key.map_err(|error| self.failed("truncating the log", error))?);
+            batch.remove(key.map_err(|error| self.fatal_error("truncating the log", error))?);
         }
         jobs::blocking::in_place(|| self.inner.mark.lower(end))
-            .map_err(|error| self.failed("truncating the log", error))?;
+            .map_err(|error| self.fatal_error("truncating the log", error))?;
         self.apply(batch)?;
-        self.synced().await?;
-        self.inner.mark.lowered();
+        self.wait_synced().await?;
+        self.inner.mark.finish_lowering();
         Ok(())
     }
 
@@ -219,15 +220,15 @@ impl Store {
     /// disk in the background.
     pub(crate) async fn purge(&self, upto: &LogId) -> io::Result<()> {
         self.put(record::PURGED, &record::encode_purged(upto))?;
-        self.inner.mark.grown(Progress { entries: upto.index + 1, ..Progress::default() });
-        self.synced().await?;
+        self.inner.mark.record_progress(Progress { entries: upto.index + 1, ..Progress::default() });
+        self.wait_synced().await?;
         self.inner.first.fetch_max(upto.index + 1, Ordering::AcqRel);
         self.inner.flusher.purge(upto.index + 1);
         Ok(())
     }
 
     /// Returns a handle for waiting until the store is closed. The handle does not keep the store open.
-    pub(crate) fn closing(&self) -> CloseNotice {
+    pub(crate) fn close_notice(&self) -> CloseNotice {
         CloseNotice(Arc::downgrade(&self.inner))
     }
 
@@ -237,24 +238,24 @@ impl Store {
     }
 
     /// Waits until everything written so far is durable.
-    async fn synced(&self) -> io::Result<()> {
+    async fn wait_synced(&self) -> io::Result<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        self.inner.flusher.sync(Done::Waiter(sender));
+        self.inner.flusher.sync(SyncCallback::Waiter(sender));
         receiver.await.unwrap_or_else(|_| Err(io::Error::other("the Raft log store was closed")))
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<sled::IVec>> {
-        self.inner.db.get(key).map_err(|error| self.failed("reading", error))
+        self.inner.db.get(key).map_err(|error| self.fatal_error("reading", error))
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> io::Result<()> {
         self.inner.fault.check()?;
-        self.inner.db.insert(key, value).map(drop).map_err(|error| self.failed("writing", error))
+        self.inner.db.insert(key, value).map(drop).map_err(|error| self.fatal_error("writing", error))
     }
 
     fn apply(&self, batch: sled::Batch) -> io::Result<()> {
         self.inner.fault.check()?;
-        self.inner.db.apply_batch(batch).map_err(|error| self.failed("writing", error))
+        self.inner.db.apply_batch(batch).map_err(|error| self.fatal_error("writing", error))
     }
 
     /// Returns the key range of all unpurged entries from `index` onward.
@@ -265,16 +266,16 @@ impl Store {
 
     /// Records a disk error as a fault, which makes this node leave the cluster. Continuing could lose acknowledged
     /// writes.
-    fn failed(&self, doing: &str, error: impl std::fmt::Display) -> io::Error {
+    fn fatal_error(&self, doing: &str, error: impl std::fmt::Display) -> io::Error {
         let dir = self.inner.dir.display();
-        io::Error::other(self.inner.fault.end(format!("{doing} in {dir} failed: {error}")))
+        io::Error::other(self.inner.fault.raise(format!("{doing} in {dir} failed: {error}")))
     }
 }
 
 /// Returns the log's length, including purged entries, and the term of the saved vote.
-fn reached(db: &sled::Db) -> io::Result<Progress> {
+fn read_progress(db: &sled::Db) -> io::Result<Progress> {
     let last = db.range(record::entry_key(0)..=record::entry_key(u64::MAX)).next_back().transpose()?;
-    let last = last.and_then(|(key, _)| record::index_of(&key));
+    let last = last.and_then(|(key, _)| record::parse_index(&key));
     let purged = db.get(record::PURGED)?.map(|bytes| record::decode_purged(&bytes).map_err(io::Error::other));
     let last = last.max(purged.transpose()?.map(|id| id.index));
     let vote = db.get(record::VOTE)?.map(|bytes| record::decode_vote(&bytes).map_err(io::Error::other)).transpose()?;

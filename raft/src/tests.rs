@@ -17,7 +17,7 @@ mod upgrade;
 mod workload;
 
 use crate::group::{Group, Settings, StartError};
-use crate::state_machine::{Applied, Machine, Stop};
+use crate::state_machine::{ApplyResult, FatalError, Machine};
 use ledger::entry::LogPos;
 use std::time::Duration;
 
@@ -29,13 +29,18 @@ pub(crate) struct Tape {
 }
 
 impl Machine for Tape {
-    fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<Applied, Stop> {
+    fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<ApplyResult, FatalError> {
         match payload {
-            b"stop" => return Err(Stop::new("an unknown event")),
+            b"stop" => return Err(FatalError::new("an unknown event")),
             b"panic" => panic!("a broken invariant"),
             _ => self.entries.push((index, payload.to_vec())),
         }
-        Ok(Applied { at: LogPos { term, index }, void: payload == b"void", outcomes: Vec::new(), effects: Vec::new() })
+        Ok(ApplyResult {
+            at: LogPos { term, index },
+            void: payload == b"void",
+            outcomes: Vec::new(),
+            effects: Vec::new(),
+        })
     }
 
     fn snapshot(&self) -> Vec<u8> {
@@ -56,13 +61,13 @@ impl Machine for Tape {
         (1, 1)
     }
 
-    fn knows(&self, _node: u64) -> bool {
+    fn is_known_node(&self, _node: u64) -> bool {
         false
     }
 
-    fn restore(&mut self, mut bytes: &[u8]) -> Result<(), Stop> {
+    fn restore(&mut self, mut bytes: &[u8]) -> Result<(), FatalError> {
         self.entries.clear();
-        let cut = || Stop::new("cut short");
+        let cut = || FatalError::new("cut short");
         while !bytes.is_empty() {
             let (index, rest) = bytes.split_first_chunk().ok_or_else(cut)?;
             let (length, rest) = rest.split_first_chunk().ok_or_else(cut)?;

@@ -9,7 +9,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
 
-use crate::state_machine::Applied;
+use crate::state_machine::ApplyResult;
 
 /// The ID of a node in its cluster. The ID of a removed node is never reused.
 pub type NodeId = u64;
@@ -35,7 +35,7 @@ impl fmt::Display for Payload {
 pub(crate) struct Reply {
     /// The state machine's result. It never leaves this process, so it is not serialized.
     #[serde(skip)]
-    pub(crate) applied: Option<Applied>,
+    pub(crate) applied: Option<ApplyResult>,
 }
 
 /// A member's address and store identity.

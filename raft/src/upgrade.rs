@@ -9,11 +9,11 @@ use futures_util::future::BoxFuture;
 use ledger::entry::Op;
 use ledger::state::State;
 
-use crate::leader::{Leader, Unproposed};
+use crate::leader::{Leader, ProposeError};
 
 /// The reason why the cluster's feature level was not raised.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotFinalized {
+pub enum FinalizeError {
     /// A member did not respond, so its feature level is unknown.
     #[error("Node {0} is not responding. Start or remove it before you finalize the upgrade.")]
     Silent(u64),
@@ -30,27 +30,27 @@ pub enum NotFinalized {
     },
     /// The change was not committed, or its outcome is unknown.
     #[error(transparent)]
-    Unproposed(Unproposed),
+    Unproposed(ProposeError),
 }
 
 impl Leader {
     /// Raises the cluster's feature level to the highest level that all members support, and returns that level.
     ///
     /// # Errors
-    /// Returns [`NotFinalized`] if a member does not respond, no higher level is available, or the proposal fails.
-    pub fn finalize(&self) -> BoxFuture<'_, Result<u32, NotFinalized>> {
+    /// Returns [`FinalizeError`] if a member does not respond, no higher level is available, or the proposal fails.
+    pub fn finalize(&self) -> BoxFuture<'_, Result<u32, FinalizeError>> {
         Box::pin(async move {
             let mut lowest: Option<(u32, u64)> = None;
             for (member, standing) in self.group().survey().await {
-                let level = standing.ok_or(NotFinalized::Silent(member.id))?.level;
+                let level = standing.ok_or(FinalizeError::Silent(member.id))?.level;
                 lowest = Some(lowest.map_or((level, member.id), |lowest| lowest.min((level, member.id))));
             }
             let now = self.with_state(State::level);
             let (level, node) = lowest.unwrap_or((now, 0));
             if level <= now {
-                return Err(NotFinalized::Nothing { level: now, node });
+                return Err(FinalizeError::Nothing { level: now, node });
             }
-            self.propose(vec![Op::Finalize { level }]).await.map_err(NotFinalized::Unproposed)?;
+            self.propose(vec![Op::Finalize { level }]).await.map_err(FinalizeError::Unproposed)?;
             Ok(level)
         })
     }

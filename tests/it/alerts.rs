@@ -14,12 +14,12 @@ async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
     let heart = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::default());
     let app = app.set("quotas.alert_url", hook.url()).set("quotas.heartbeat_url", heart.url()).start().await.unwrap();
-    tokio::time::timeout(PATIENCE, heart.called(1)).await.expect("a heartbeat soon after the start");
+    tokio::time::timeout(PATIENCE, heart.wait_calls(1)).await.expect("a heartbeat soon after the start");
     assert_eq!(gateway(&app.client, "circuit open m").await.0, 0);
     let told = |call: usize| {
         let hook = hook.clone();
         async move {
-            let calls = tokio::time::timeout(Duration::from_secs(60), hook.called(call + 1)).await.unwrap();
+            let calls = tokio::time::timeout(Duration::from_secs(60), hook.wait_calls(call + 1)).await.unwrap();
             serde_json::from_slice::<Value>(&calls[call].body).unwrap()
         }
     };

@@ -118,7 +118,7 @@ async fn each_line_gets_a_response_or_error_and_is_charged_to_its_batchs_session
     let once = support::Rule {
         body_contains: Some("\"l2\"".to_owned()),
         times: Some(2),
-        ..support::Rule::every(Reply::status(500))
+        ..support::Rule::match_all(Reply::status(500))
     };
     let app = app().pool("m", |pool| pool.concurrent(4)).script(script.rule(once)).start().await.unwrap();
     let made = create_with(&app.client, &lines(40), "24h", &[("x-tokligence-tag", "evals")]).await;
@@ -243,7 +243,7 @@ async fn a_lowest_priority_user_waits_only_for_running_batch_lines() {
     let app = app().pool("m", |pool| pool.concurrent(2)).set("scheduling.aging_quantum_ms", 20);
     let app = app.set("scheduling.policy", "weighted_fair").script(Reply::tokens(1).held()).start().await.unwrap();
     let batch = create(&app.client, &lines(30)).await;
-    app.upstream.in_flight(2).await;
+    app.upstream.wait_in_flight(2).await;
     // By the time a forecast exists, the lines have waited many times the aging interval that raises the priority of
     // other requests.
     let forecast = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
@@ -252,7 +252,7 @@ async fn a_lowest_priority_user_waits_only_for_running_batch_lines() {
     crate::rig::waiting(&app.client, 5).await;
     for arrived in 3..=8 {
         app.upstream.release(1);
-        app.upstream.arrived(arrived).await;
+        app.upstream.wait_arrived(arrived).await;
     }
     assert_eq!(served(&app.upstream)[2..7], ["person"; 5]);
     app.upstream.open();
@@ -267,11 +267,11 @@ async fn lines_leave_headroom_in_their_callers_limits() {
     let app = app.start().await.unwrap();
     let client = client_with(&app, json!({ "name": "both", "concurrency": 4, "rps": 20 })).await;
     let batch = create(&client, &lines(60)).await;
-    app.upstream.in_flight(3).await;
+    app.upstream.wait_in_flight(3).await;
     when(&client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
     assert_eq!(client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
     app.upstream.open();
-    app.upstream.arrived(40).await;
+    app.upstream.wait_arrived(40).await;
     for _ in 0..5 {
         assert_eq!(client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
     }
@@ -283,7 +283,7 @@ async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran
     for (window, status, code) in [("24h", "cancelled", "batch_cancelled"), ("3s", "expired", "batch_expired")] {
         let app = app().pool("m", |pool| pool.concurrent(2)).script(Reply::tokens(1).held()).start().await.unwrap();
         let batch = address(&create_with(&app.client, &lines(50), window, &[]).await);
-        app.upstream.in_flight(2).await;
+        app.upstream.wait_in_flight(2).await;
         if status == "cancelled" {
             assert_eq!(
                 call(&app.client, Method::POST, &format!("{batch}/cancel")).await.json()["status"],
@@ -325,7 +325,7 @@ async fn message_batches_run_on_any_model_and_admins_see_and_cancel_them() {
     assert_eq!(call(&app.client, Method::GET, &path).await.status, 404);
 
     let person = begin_at(&app.client, 5, sized("m", "stuck", 50));
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     let id = make(&["c"]).await.json()["id"].as_str().unwrap().to_owned();
     let listed = crate::command::done(&app.gateway, &["batch", "list", "--all-keys"]).await;
     assert_eq!((&listed[0]["id"], &listed[0]["status"]), (&json!(id), &json!("in_progress")));

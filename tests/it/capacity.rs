@@ -42,13 +42,13 @@ async fn p0_cap_002_the_eleventh_long_request_waits_for_a_permit() {
     let limited = app().pool("m", |pool| pool.tokens_per_sec(1_000).rps(50).concurrent(10));
     let app = limited.script(Reply::tokens(1).held()).start().await.unwrap();
     let mut pending: Vec<_> = (0..10).map(|i| begin(&app.client, sized("m", &format!("{i:02}"), 20), &[])).collect();
-    app.upstream.in_flight(10).await;
+    app.upstream.wait_in_flight(10).await;
     pending.push(begin(&app.client, sized("m", "eleven", 20), &[]));
     waiting(&app.client, 1).await;
     assert_eq!(app.upstream.stats().requests, 10);
 
     app.upstream.release(1);
-    app.upstream.arrived(11).await;
+    app.upstream.wait_arrived(11).await;
     assert_eq!(served(&app.upstream)[10], "eleven");
     app.upstream.set(Reply::tokens(1).head_delay(Duration::from_millis(15)));
     app.upstream.open();
@@ -125,7 +125,7 @@ async fn p0_loc_002_a_model_at_its_limit_does_not_affect_another() {
     let script = Script::default().on_model("full", Reply::tokens(1).held());
     let app = pools.script(script).start().await.unwrap();
     let held = begin(&app.client, sized("full", "held", 100), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     let queued = begin(&app.client, sized("full", "queued", 100), &[]);
     waiting(&app.client, 1).await;
     for i in 0..5 {
@@ -146,13 +146,13 @@ async fn a_raised_limit_admits_queued_requests_and_a_lowered_one_applies_from_th
     let mut pending: Vec<_> = (0..6).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
     waiting(&app.client, 5).await;
     app.client.set_pool("m", &json!({"concurrent": 4})).await.unwrap();
-    app.upstream.in_flight(4).await;
+    app.upstream.wait_in_flight(4).await;
     waiting(&app.client, 2).await;
     app.client.set_pool("m", &json!({"concurrent": 2})).await.unwrap();
     // Two requests complete and no queued request replaces them. Only a third completion frees a permit.
     app.upstream.release(2);
-    app.upstream.ended(2).await;
-    app.upstream.in_flight(2).await;
+    app.upstream.wait_ended(2).await;
+    app.upstream.wait_in_flight(2).await;
     pending.push(begin(&app.client, sized("m", "late", 100), &[]));
     waiting(&app.client, 3).await;
     assert_eq!(app.upstream.stats().requests, 4);
@@ -178,7 +178,7 @@ async fn all_models_of_a_wildcard_pool_share_its_limits_and_an_alias_has_none_of
     let app = app.set("aliases.best", "gpt-5").start().await.unwrap();
     let models = ["gpt-4", "gpt-5", "best", "gpt-4"];
     let pending: Vec<_> = models.iter().map(|model| begin(&app.client, sized(model, "x", 100), &[])).collect();
-    app.upstream.in_flight(2).await;
+    app.upstream.wait_in_flight(2).await;
     waiting(&app.client, 2).await;
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(usage(&metrics, "concurrent", "gpt-*"), (2.0, 1.0));
@@ -195,7 +195,7 @@ async fn with_scheduling_off_limits_are_ignored_but_keys_and_usage_still_apply()
     let app = app().pool("m", |pool| pool.concurrent(1).rps(1)).set("scheduling.enabled", false);
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> = (0..10).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
-    app.upstream.in_flight(10).await;
+    app.upstream.wait_in_flight(10).await;
     app.upstream.open();
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(crate::rig::usage_rows(&app.client, 10).await.len(), 10);

@@ -48,7 +48,7 @@ async fn a_client_that_honors_retry_after_on_a_full_queue_is_served() {
     // The gateway learns the duration of a request from a completed request.
     assert_eq!(app.client.chat(&sized("m", "first", 100)).await.unwrap().status, 200);
     let mut pending: Vec<Pending> = vec![begin(&app.client, sized("m", "runs", 100), &[])];
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     pending.extend((0..4).map(|number| begin(&app.client, sized("m", &format!("{number}"), 100), &[])));
     waiting(&app.client, 4).await;
     let refused = app.client.chat(&sized("m", "refused", 100)).await.unwrap();
@@ -57,7 +57,7 @@ async fn a_client_that_honors_retry_after_on_a_full_queue_is_served() {
     let told = Duration::from_millis(refused.header("retry-after-ms").parse().unwrap());
     assert!((2 * EACH..=8 * EACH).contains(&told), "one runs and four wait, of {EACH:?} each: told {told:?}");
     // Wait for the advertised retry delay.
-    tokio::time::sleep(told.saturating_sub(clock::since(began_us))).await;
+    tokio::time::sleep(told.saturating_sub(clock::elapsed_since(began_us))).await;
     let back = app.client.chat(&sized("m", "back", 100)).await.unwrap();
     assert_eq!(back.status, 200, "{}", back.json());
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));

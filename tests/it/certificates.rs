@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use support::{Authority, CertificateFiles, Cluster, ClusterBuilder, GatewayClient, clock};
+use support::{CertificateFiles, Cluster, ClusterBuilder, GatewayClient, TestCa, clock};
 
 const MONTH: Duration = Duration::from_secs(31 * 86_400);
 
@@ -18,7 +18,7 @@ async fn three() -> Cluster {
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(10_000));
     // On a busy machine, requests should wait. Only a node that is really isolated should reject them.
     let builder = builder.set("cluster.degraded_after_ms", 15_000);
-    builder.mutual_tls(Authority::new().unwrap()).start().await.unwrap()
+    builder.mutual_tls(TestCa::new().unwrap()).start().await.unwrap()
 }
 
 /// Returns the directory from which a node reads its TLS files.
@@ -29,7 +29,7 @@ fn files_of(cluster: &Cluster, node: usize) -> PathBuf {
 /// Activates certificates that expire after `within` on every node.
 async fn let_all_end(cluster: &Cluster, within: Duration) {
     for node in 1..=3 {
-        cluster.authority().unwrap().write_ending(&files_of(cluster, node), node, within).unwrap();
+        cluster.authority().unwrap().write_expiring(&files_of(cluster, node), node, within).unwrap();
     }
     for client in &cluster.clients {
         until(async || ends_within(client, MONTH).await).await;
@@ -72,7 +72,7 @@ fn renew(dir: &Path, nodes: &[&str]) {
 
 /// Copies a node's certificate and key to the node's TLS directory.
 fn copy(cluster: &Cluster, dir: &Path, node: usize) {
-    let files = CertificateFiles::within(&files_of(cluster, node));
+    let files = CertificateFiles::in_dir(&files_of(cluster, node));
     std::fs::copy(dir.join(format!("node-{node}.pem")), files.cert).unwrap();
     std::fs::copy(dir.join(format!("node-{node}.key")), files.key).unwrap();
     std::fs::copy(dir.join("ca.pem"), files.ca).unwrap();
@@ -142,7 +142,7 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
     for node in 1..=3 {
         let client = &cluster.clients[node - 1];
         renew(&dir, &[&node.to_string()]);
-        let files = CertificateFiles::within(&files_of(&cluster, node));
+        let files = CertificateFiles::in_dir(&files_of(&cluster, node));
         if node == 1 {
             // The private key arrives later than the certificate, after more than three checks of the files.
             std::fs::copy(dir.join("node-1.pem"), &files.cert).unwrap();
@@ -200,7 +200,7 @@ async fn one_command_recovers_a_cluster_whose_certificates_have_all_expired() {
     (1..=3).for_each(|node| copy(&cluster, &dir, node));
     let began_us = clock::boot_us();
     until(async || all_answer(&cluster).await).await;
-    assert!(clock::since(began_us) < PATIENCE);
+    assert!(clock::elapsed_since(began_us) < PATIENCE);
     for client in &cluster.clients {
         until(async || client.chat(&sized("m", "x", 50)).await.unwrap().status == 200).await;
     }

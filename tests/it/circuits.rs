@@ -61,7 +61,7 @@ async fn ask_for_probe(cluster: &Cluster, calls: u64) -> Pending {
             let mut asked = begin(client, hello(), &[]);
             tokio::select! {
                 biased;
-                _ = cluster.upstream.arrived(calls) => return asked,
+                _ = cluster.upstream.wait_arrived(calls) => return asked,
                 reply = &mut asked => assert_eq!(reply.unwrap().error_code(), "circuit_open"),
             }
         }

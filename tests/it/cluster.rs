@@ -36,7 +36,7 @@ async fn send(cluster: &Cluster, count: usize) -> u64 {
 
 /// Returns the maximum number of requests that a limit of 60 RPM with a burst of 60 can admit since `began_us`.
 fn most(began_us: u64) -> u64 {
-    BURST + clock::since(began_us).as_secs() + 1
+    BURST + clock::elapsed_since(began_us).as_secs() + 1
 }
 
 async fn nothing_is_out(cluster: &Cluster) {
@@ -54,7 +54,7 @@ async fn a_60_rpm_limit_across_three_nodes_admits_60_plus_the_refill() {
     let began = clock::boot_us();
     let served = send(&cluster, 300).await;
     let passed = cluster.upstream.stats().requests;
-    let seconds = clock::since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(began).as_secs_f64();
     report(&format!("{passed} of 300 passed in {seconds:.1} s"));
     assert_eq!(passed, served);
     assert!(passed <= most(began), "{passed} in {seconds:.1} s");
@@ -71,13 +71,13 @@ async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed(
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed = clock::boot_us();
     let mut after = 0;
-    while after == 0 && clock::since(killed) < PATIENCE {
+    while after == 0 && clock::elapsed_since(killed) < PATIENCE {
         after += send(&cluster, 6).await;
     }
-    report(&format!("served again {} ms after the leader was killed", clock::since(killed).as_millis()));
+    report(&format!("served again {} ms after the leader was killed", clock::elapsed_since(killed).as_millis()));
     after += send(&cluster, 240).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
+    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
     assert!(before == 30 && after > 0, "{before} before, {after} after");
     // The rate capacity that the dead node held is burned when its lease expires, and is restored by refill.
     cluster.restart(leader).await.unwrap();
@@ -134,7 +134,7 @@ async fn holds_through(
     let mut served = 0;
     let mut longest_us = 0;
     let mut last_us = struck_at;
-    while clock::since(struck_at) < Duration::from_secs(6) {
+    while clock::elapsed_since(struck_at) < Duration::from_secs(6) {
         for client in &others {
             let headers = [("x-tokligence-timeout-ms", "1500")];
             let reply = client.chat_with(&sized("m", "on", 50), &headers).await.unwrap();
@@ -145,7 +145,7 @@ async fn holds_through(
             }
         }
         let passed = cluster.upstream.stats().requests;
-        assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
+        assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
     }
     report(&format!("{served} served in 6 s after the fault, longest gap {} ms", longest_us / 1_000));
     assert!(served > 0);
@@ -153,9 +153,9 @@ async fn holds_through(
     cluster.leader().await.unwrap();
     send(&cluster, 30).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
+    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
     // The capacity lost with the node is burned once. After that, the full rate is admitted.
-    assert!(passed + BURST / 2 >= most(began), "{passed} after {:?}", clock::since(began));
+    assert!(passed + BURST / 2 >= most(began), "{passed} after {:?}", clock::elapsed_since(began));
 }
 
 #[tokio::test]
@@ -199,14 +199,14 @@ async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
     // Start the nodes concurrently, because no node is ready until a majority is running.
     let starts = cluster.nodes.iter_mut().map(support::GatewayProcess::restart);
     futures_util::future::try_join_all(starts).await.unwrap();
-    cluster.point_clients();
+    cluster.refresh_clients();
     cluster.leader().await.unwrap();
     let served = send(&cluster, 150).await;
     let passed = cluster.upstream.stats().requests;
     assert!(
         passed <= most(began) && served > 0,
         "{passed} after {:?}, {served} since the restart",
-        clock::since(began)
+        clock::elapsed_since(began)
     );
     nothing_is_out(&cluster).await;
 }
@@ -217,10 +217,10 @@ async fn a_limit_of_ten_permits_across_three_nodes_is_never_exceeded() {
     let cluster = cluster.script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> =
         (0..30).map(|i| begin(&cluster.clients[i % 3], sized("m", &format!("{i}"), 50), &[])).collect();
-    cluster.upstream.in_flight(10).await;
+    cluster.upstream.wait_in_flight(10).await;
     for done in 1..=20 {
         cluster.upstream.release(1);
-        cluster.upstream.arrived(10 + done).await;
+        cluster.upstream.wait_arrived(10 + done).await;
     }
     cluster.upstream.open();
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
@@ -232,7 +232,7 @@ async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
     let one = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1));
     let cluster = one.set("scheduling.priority_levels", 10).script(Reply::tokens(1).held()).start().await.unwrap();
     let held = begin(&cluster.clients[0], sized("m", "held", 50), &[]);
-    cluster.upstream.in_flight(1).await;
+    cluster.upstream.wait_in_flight(1).await;
     let low =
         |node: usize| begin(&cluster.clients[node], sized("m", "9", 50), &[("x-tokligence-priority", "9".to_owned())]);
     let lows: Vec<_> = [1, 2, 1, 2].map(low).into();
@@ -246,7 +246,7 @@ async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
     // Allow time for the node's demand to reach the leader.
     tokio::time::sleep(Duration::from_millis(100)).await;
     cluster.upstream.release(1);
-    cluster.upstream.arrived(2).await;
+    cluster.upstream.wait_arrived(2).await;
     assert_eq!(crate::rig::served(&cluster.upstream)[1], "0");
     cluster.upstream.open();
     assert!(replies(lows.into_iter().chain([held, urgent]).collect()).await.iter().all(|reply| reply.status == 200));
@@ -286,7 +286,7 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
         begin(&cluster.clients[node], sized("m", text, 50), &[("x-tokligence-priority", priority.to_string())])
     };
     let mut pending: Vec<_> = (0..10).map(|item| at(item % 3, 9, "holds")).collect();
-    cluster.upstream.in_flight(10).await;
+    cluster.upstream.wait_in_flight(10).await;
     let low = |node: usize| at(node, 9, "low");
     pending.extend([0, 1, 2, 0, 1, 2].map(low));
     for node in 0..3 {
@@ -300,7 +300,7 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
         // Allow time for the node's demand to reach the leader.
         tokio::time::sleep(Duration::from_millis(100)).await;
         cluster.upstream.release(1);
-        cluster.upstream.arrived(11 + node as u64).await;
+        cluster.upstream.wait_arrived(11 + node as u64).await;
         assert_eq!(crate::rig::served(&cluster.upstream)[10 + node], format!("high {node}"));
     }
     cluster.upstream.open();
@@ -321,7 +321,7 @@ async fn a_token_rate_limit_across_three_nodes_holds_in_every_interval() {
     let senders = (0..24).map(|at| {
         let client = cluster.clients[at % 3].clone();
         async move {
-            while clock::since(began) < Duration::from_secs(8) {
+            while clock::elapsed_since(began) < Duration::from_secs(8) {
                 let headers = [("x-tokligence-timeout-ms", "2000")];
                 client.chat_with(&sized("m", "x", 100), &headers).await.unwrap();
             }
@@ -329,7 +329,7 @@ async fn a_token_rate_limit_across_three_nodes_holds_in_every_interval() {
     });
     futures_util::future::join_all(senders).await;
     let passed = cluster.upstream.stats().requests * 100;
-    let seconds = clock::since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(began).as_secs_f64();
     report(&format!("{passed} tokens in {seconds:.1} s at 2,000 a second with a burst of 4,000"));
     assert!(passed as f64 <= 4_000.0 + 2_000.0 * seconds + 100.0);
     assert!(passed as f64 >= 0.85 * 2_000.0 * seconds, "{passed} in {seconds}");
@@ -399,8 +399,8 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_nodes() {
     let revoked = clock::boot_us();
     for client in &clients {
         while client.chat(&sized("m", "x", 60)).await.unwrap().status != 401 {
-            assert!(clock::since(revoked) < Duration::from_secs(2));
+            assert!(clock::elapsed_since(revoked) < Duration::from_secs(2));
         }
     }
-    report(&format!("refused at all three nodes after {} ms", clock::since(revoked).as_millis()));
+    report(&format!("refused at all three nodes after {} ms", clock::elapsed_since(revoked).as_millis()));
 }

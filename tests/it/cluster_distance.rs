@@ -6,12 +6,12 @@ use crate::rig::{GATEWAYD, PATIENCE, begin, replies, report, sized};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{Authority, Cluster, ClusterBuilder, Distance, GatewayClient, Reply, clock};
+use support::{Cluster, ClusterBuilder, Distance, GatewayClient, Reply, TestCa, clock};
 
 const REGIONS: Distance = Distance::ms(150).jitter_ms(5);
 
 fn three_nodes() -> ClusterBuilder {
-    ClusterBuilder::new(GATEWAYD, 3).mutual_tls(Authority::new().unwrap())
+    ClusterBuilder::new(GATEWAYD, 3).mutual_tls(TestCa::new().unwrap())
 }
 
 /// Creates a key and returns a client of each node for it.
@@ -45,7 +45,7 @@ async fn fail_over(cluster: &mut Cluster, clients: &[GatewayClient]) -> Duration
     for reply in tokio::time::timeout(PATIENCE, replies(pending)).await.unwrap() {
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
-    clock::since(killed_us)
+    clock::elapsed_since(killed_us)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ async fn a_concurrency_limit_rejects_excess_but_never_a_sequential_client() {
 
     cluster.upstream.set(Reply::tokens(1).held());
     let running = callers.iter().map(|clients| begin(&clients[2], sized("m", "x", 60), &[])).collect();
-    cluster.upstream.in_flight(3).await;
+    cluster.upstream.wait_in_flight(3).await;
     let excess = callers.iter().flatten().map(|client| begin(client, sized("m", "x", 60), &[])).collect();
     assert!(replies(excess).await.iter().all(|reply| reply.status == 429));
     cluster.upstream.open();

@@ -8,7 +8,7 @@ use std::process::Output;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::{Authority, Cluster, ClusterBuilder, GatewayClient};
+use support::{Cluster, ClusterBuilder, GatewayClient, TestCa};
 use tokio::task::JoinHandle;
 
 /// The number of times that a client tries another node before it gives up.
@@ -24,9 +24,9 @@ struct Desk {
 
 impl Desk {
     /// Starts a three-node cluster and sets up its operator's machine.
-    async fn of_cluster() -> (Cluster, Self) {
+    async fn start_cluster() -> (Cluster, Self) {
         let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(10_000));
-        let cluster = builder.mutual_tls(Authority::new().unwrap()).start().await.unwrap();
+        let cluster = builder.mutual_tls(TestCa::new().unwrap()).start().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -178,7 +178,7 @@ impl Load {
 
 #[tokio::test]
 async fn a_node_is_added_and_another_removed_by_following_the_guide() {
-    let (cluster, desk) = Desk::of_cluster().await;
+    let (cluster, desk) = Desk::start_cluster().await;
     let load = Load::on(&desk);
     let ran = desk.follow(&cluster, "add-remove-nodes", "## Add a node".."## Remove a node").await;
     assert_eq!(voters(&ran), 4, "{}", said(&ran));
@@ -192,7 +192,7 @@ async fn a_node_is_added_and_another_removed_by_following_the_guide() {
 
 #[tokio::test]
 async fn a_dead_machine_is_replaced_by_following_the_guide() {
-    let (mut cluster, desk) = Desk::of_cluster().await;
+    let (mut cluster, desk) = Desk::start_cluster().await;
     let load = Load::on(&desk);
     cluster.nodes[2].kill9().await.unwrap();
     std::fs::remove_dir_all(cluster.nodes[2].data_dir()).unwrap();
@@ -204,7 +204,7 @@ async fn a_dead_machine_is_replaced_by_following_the_guide() {
 
 #[tokio::test]
 async fn certificates_are_renewed_by_following_the_guide() {
-    let (cluster, desk) = Desk::of_cluster().await;
+    let (cluster, desk) = Desk::start_cluster().await;
     let load = Load::on(&desk);
     desk.follow(&cluster, "certificates", "## Renew certificates".."## Expiration warnings").await;
     let of = |file: PathBuf| std::fs::read(file).unwrap();
@@ -217,7 +217,7 @@ async fn certificates_are_renewed_by_following_the_guide() {
 
 #[tokio::test]
 async fn a_cluster_is_restored_elsewhere_by_following_the_guide() {
-    let (mut cluster, desk) = Desk::of_cluster().await;
+    let (mut cluster, desk) = Desk::start_cluster().await;
     let load = Load::on(&desk);
     desk.follow(&cluster, "backup-and-restore", "## Create a backup".."## Restore a cluster").await;
     load.end().await;

@@ -409,7 +409,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
 
     // The page shows the ledger's state at a past time.
     until(async || {
-        let now: String = store::format::moment(base::clock::wall_us()).chars().take(19).collect();
+        let now: String = store::format::rfc3339(base::clock::wall_us()).chars().take(19).collect();
         let past = first.get(&format!("/console/changes/ledger?at={now}")).await.1;
         past.contains("key search-prod") && past.contains("requests per day")
     })

@@ -24,7 +24,7 @@ async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
     let admin = &cluster.clients[0];
     let key = admin.create_key(&json!({ "name": "batch" })).await.unwrap();
     let mut pending = vec![begin(admin, sized("m", "first", 50), &[])];
-    cluster.upstream.in_flight(1).await;
+    cluster.upstream.wait_in_flight(1).await;
     for client in &cluster.clients[1..] {
         pending.push(begin(&client.with_key(&key), sized("m", "later", 50), &[]));
         waiting(client, 1).await;

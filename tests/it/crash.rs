@@ -109,7 +109,7 @@ async fn restart(app: &mut TestApp) -> Duration {
     app.restart().await.unwrap();
     let first = app.client.chat(&sized("m", "restart", COST)).await.unwrap();
     assert_eq!(first.status, 200, "{}", first.json());
-    clock::since(began_us)
+    clock::elapsed_since(began_us)
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn after_kill_9_during_500_requests_usage_is_complete_and_limits_hold() {
     let mut app = app().pool("m", limits).script(reply).start().await.unwrap();
     let first_life = app.client.clone();
     let load_of_first_life = tokio::spawn(async move { load(&first_life, REQUESTS).await });
-    app.upstream.ended(REQUESTS / 2).await;
+    app.upstream.wait_ended(REQUESTS / 2).await;
     app.gateway.kill9().await.unwrap();
     let mut complete = load_of_first_life.await.unwrap();
     let in_first_life = complete.len() as u64;
@@ -149,7 +149,7 @@ async fn requests_interrupted_by_kill_9_are_charged_and_release_their_permits() 
             tokio::spawn(async move { client.chat(&body).await })
         })
         .collect();
-    app.upstream.in_flight(4).await;
+    app.upstream.wait_in_flight(4).await;
     app.gateway.kill9().await.unwrap();
     for reply in pending {
         assert!(reply.await.unwrap().is_err());
@@ -166,7 +166,7 @@ async fn requests_interrupted_by_kill_9_are_charged_and_release_their_permits() 
     app.upstream.set(Reply::tokens(1).held_at("second"));
     let again: Vec<_> =
         (0..4).map(|i| crate::rig::begin(&app.client, sized("m", &format!("again {i}"), COST), &[])).collect();
-    app.upstream.in_flight(4).await;
+    app.upstream.wait_in_flight(4).await;
     app.upstream.open_at("second");
     assert!(crate::rig::replies(again).await.iter().all(|reply| reply.status == 200));
     idle(&app.client).await;
@@ -181,7 +181,7 @@ async fn reservations_of_a_node_that_lost_its_journal_become_one_usage_record() 
     let client = app.client.clone();
     let body = sized("m", "cut", COST);
     let cut = tokio::spawn(async move { client.chat(&body).await });
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     app.gateway.kill9().await.unwrap();
     assert!(cut.await.unwrap().is_err());
     std::fs::remove_dir_all(app.gateway.data_dir().join("usage")).unwrap();
@@ -237,7 +237,7 @@ async fn is_charged_what_the_rows_say(key: Value) {
     for life in 1..=3 {
         let client = app.client.with_key(daily.key());
         let load = tokio::spawn(async move { load(&client, 200).await });
-        app.upstream.ended(life * 100).await;
+        app.upstream.wait_ended(life * 100).await;
         app.gateway.kill9().await.unwrap();
         load.await.unwrap();
         app.restart().await.unwrap();

@@ -35,7 +35,7 @@ fn sentences(story: &Value) -> String {
 }
 
 /// Maps each line's key to the line's value of `field`. A line without a key is listed as `others`.
-fn of_keys(lines: &Value, field: &str) -> Value {
+fn field_by_key(lines: &Value, field: &str) -> Value {
     let lines = lines.as_array().unwrap().iter();
     lines.map(|line| (line["key"].as_str().unwrap_or("others").to_owned(), line[field].clone())).collect()
 }
@@ -94,7 +94,7 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
         "{told}"
     );
     assert_eq!(
-        (&story["node"], of_keys(&story["held_by"], "in_words")),
+        (&story["node"], field_by_key(&story["held_by"], "in_words")),
         (&json!(3), json!({ "looper": "$3.00", "search": "$1.00" }))
     );
     let first = done(node, &["why", id(&answered[0])]).await;
@@ -154,7 +154,7 @@ async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
         clients.push(client_with(&app, json!({ "name": name, "tier": tier })).await);
     }
     let mut pending = vec![begin(&clients[0], sized("m", "x", 100), &[])];
-    app.upstream.arrived(1).await;
+    app.upstream.wait_arrived(1).await;
     for (count, client) in [(1, 1), (2, 2), (3, 2)] {
         pending.push(begin(&clients[client], sized("m", "x", 100), &[]));
         waiting(&app.client, count).await;
@@ -186,7 +186,7 @@ async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
         "{told}"
     );
     assert_eq!(
-        [of_keys(&story["held_by"], "requests"), of_keys(&story["went_first"], "requests")],
+        [field_by_key(&story["held_by"], "requests"), field_by_key(&story["went_first"], "requests")],
         [json!({ "holder": 1 }), json!({ "chat": 2 })]
     );
     assert!((story["wait_us"].as_f64().unwrap() / 1_000.0 - answers[1].queue_wait_ms()).abs() < 100.0, "{story}");
@@ -290,7 +290,7 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     ] {
         let previewed = preview(&[command]).await;
         assert_eq!(
-            of_keys(&previewed["keys"], "more_refused"),
+            field_by_key(&previewed["keys"], "more_refused"),
             json!({ "search": refused, "other": 0 }),
             "{command}: {previewed}"
         );
@@ -324,7 +324,7 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
         "The limit of 6,000 requests per minute for key:other: never reached. Peak usage was 1% over 1 day."
     );
 
-    let from = store::format::moment(support::clock::wall_us());
+    let from = store::format::rfc3339(support::clock::wall_us());
     done(&app.gateway, &["quota", "set", "team:core", "--budget-usd-per-day", "5"]).await;
     assert_eq!(day().await, 7);
     usage_rows(&app.client, 24 + 17).await;
@@ -359,9 +359,10 @@ async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
         }
     }
     let damage = ["damage", "--limit", "team:core", "--last", "1h", "--key", "looper"];
-    until(async || of_keys(&done(node, &damage).await["keys"], "refused") == json!({ "looper": 4, "search": 2 })).await;
+    until(async || field_by_key(&done(node, &damage).await["keys"], "refused") == json!({ "looper": 4, "search": 2 }))
+        .await;
     let found = done(node, &damage).await;
-    assert_eq!(of_keys(&found["keys"], "calls"), json!({ "looper": 5, "search": 1 }));
+    assert_eq!(field_by_key(&found["keys"], "calls"), json!({ "looper": 5, "search": 1 }));
     let mut back: Vec<&str> =
         found["gives_back"].as_array().unwrap().iter().map(|one| one["in_words"].as_str().unwrap()).collect();
     back.sort_unstable();

@@ -48,7 +48,7 @@ async fn press(clients: &[GatewayClient], seconds: u64) -> Vec<u64> {
     let all = clients.iter().map(|client| async move {
         let senders = (0..4).map(|_| async move {
             let mut served = 0;
-            while clock::since(began) < Duration::from_secs(seconds) {
+            while clock::elapsed_since(began) < Duration::from_secs(seconds) {
                 served += u64::from(ask(client, "m").await.status == 200);
             }
             served
@@ -72,7 +72,7 @@ async fn is_cut_off(client: &GatewayClient, mode: &str) {
 
 /// Returns the maximum number of requests that the model's limit can admit since `began_us`.
 fn most(began_us: u64) -> u64 {
-    RATE + (clock::since(began_us).as_secs_f64() * RATE as f64) as u64 + 4
+    RATE + (clock::elapsed_since(began_us).as_secs_f64() * RATE as f64) as u64 + 4
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
     let began = clock::boot_us();
     press(std::slice::from_ref(&survivor), 6).await;
     let served = cluster.upstream.stats().requests - before;
-    let seconds = clock::since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(began).as_secs_f64();
     let rate = SHARE as f64;
     report(&format!("{served} of a share of {rate} a second in {seconds:.1} s"));
     assert!(served as f64 <= rate + rate * seconds + 1.0, "{served} in {seconds}");
@@ -102,10 +102,10 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
     let before = cluster.upstream.stats().requests;
     let began = clock::boot_us();
     cluster.nodes[0].restart().await.unwrap();
-    cluster.point_clients();
+    cluster.refresh_clients();
     press(&cluster.clients[..1], 4).await;
     let served = cluster.upstream.stats().requests - before;
-    let seconds = clock::since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(began).as_secs_f64();
     report(&format!("{served} in {seconds:.1} s since the process was killed"));
     assert!(served as f64 <= rate * seconds + 1.0, "{served} in {seconds}");
     assert!(served as f64 >= 0.5 * rate * 4.0, "{served} in {seconds}");
@@ -126,7 +126,7 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
             let began = clock::boot_us();
             press(&cluster.clients, 2).await;
             let served = cluster.upstream.stats().requests - before;
-            assert!(served <= most(began), "{served} after {:?}", clock::since(began));
+            assert!(served <= most(began), "{served} after {:?}", clock::elapsed_since(began));
             if served >= RATE * 2 * 8 / 10 {
                 return;
             }
@@ -147,14 +147,14 @@ async fn three_fully_partitioned_nodes_never_exceed_the_limit_in_total() {
     }
     let served = press(&cluster.clients, 4).await;
     let passed = cluster.upstream.stats().requests;
-    report(&format!("{passed} in {:?}, each alone {served:?} in 4 s", clock::since(began)));
-    assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
+    report(&format!("{passed} in {:?}, each alone {served:?} in 4 s", clock::elapsed_since(began)));
+    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
     assert!(served.iter().all(|&served| served >= SHARE * 4 * 7 / 10), "{served:?}");
     (1..=3).for_each(|node| cluster.isolate(node, false));
     cluster.leader().await.unwrap();
     press(&cluster.clients, 3).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
+    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
 }
 
 #[tokio::test]

@@ -29,11 +29,11 @@ async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_n
         ["marketplace", "enable", "--buy", "--accept-terms", "1", "--email", "ann@example.org", "--name", "Analysis"];
     let made = gateway(&cluster.nodes[0], &enable).await;
     assert!(made.status.success() && said(&made).contains("Created an account"), "{}", said(&made));
-    let users = market.ask("GET", "/users", None, Value::Null).await.unwrap();
+    let users = market.request("GET", "/users", None, Value::Null).await.unwrap();
     let user = users["users"].as_array().unwrap().iter().find(|user| user["email"] == "ann@example.org").unwrap();
     assert_eq!(user["display_name"], "Analysis");
     let credit = json!({ "user_id": user["id"], "usd": 1_000, "reference": "May" });
-    market.ask("POST", "/admin/credit", None, credit).await.unwrap();
+    market.request("POST", "/admin/credit", None, credit).await.unwrap();
     done(&cluster.nodes[1], &["marketplace", "allow", "key:test"]).await;
     for client in &cluster.clients {
         let reply = client.chat(&asks("x")).await.unwrap();
@@ -67,9 +67,9 @@ async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
     ];
     done(&seller.gateway, &publish).await;
     let listed =
-        async || market.ask("GET", "/services", None, Value::Null).await.unwrap()["services"][0]["region"].clone();
+        async || market.request("GET", "/services", None, Value::Null).await.unwrap()["services"][0]["region"].clone();
     until(async || listed().await == "us").await;
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     for (regions, expected) in [(vec![], 503), (vec!["eu-west", "US"], 200), (vec!["*"], 200), (vec!["eu-west"], 503)] {
         let [_, key] = market.account(&format!("buyer{}{}", regions.len(), expected), 1_000.0).await.unwrap();
         let regions: Vec<toml::Value> = regions.into_iter().map(toml::Value::from).collect();
@@ -123,7 +123,7 @@ async fn a_seller_that_stops_selling_never_causes_invalid_key_errors_for_buyers(
     let market = market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 0).await;
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     served(&cluster.clients[0], "first").await;
@@ -141,7 +141,7 @@ async fn a_preempted_response_counts_against_no_budget() {
     let market = market().await;
     let seller = Seller::start(&market, "seller", 8.0, 1).await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 0).await;
     let buyer = &cluster.clients[0];
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
@@ -159,7 +159,7 @@ async fn a_preempted_response_counts_against_no_budget() {
         let bought = tokio::spawn(async move {
             client.send(client.request(reqwest::Method::POST, "/v1/chat/completions").json(&body)).await
         });
-        seller.upstream.arrived(before + 1).await;
+        seller.upstream.wait_arrived(before + 1).await;
         // Let the buyer's request run for a while first.
         tokio::time::sleep(Duration::from_millis(500)).await;
         // The seller's own request takes the only concurrency permit.
@@ -168,7 +168,7 @@ async fn a_preempted_response_counts_against_no_budget() {
         if let Ok(reply) = ended {
             assert!(stream || reply.status >= 500, "{stream}: {} {}", reply.status, reply.json());
         }
-        seller.upstream.arrived(before + 2).await;
+        seller.upstream.wait_arrived(before + 2).await;
         own.abort();
         idle(&seller.client).await;
     }
@@ -199,8 +199,8 @@ async fn the_marketplace_reads_tier_and_priority_of_a_sellers_keys_at_its_gatewa
     let [id, key] = market.account("seller", 0.0).await.unwrap();
     let [_, other] = market.account("other", 0.0).await.unwrap();
     let path = format!("/users/{id}/keys");
-    let said = market.ask("GET", &path, Some(&key), Value::Null).await.unwrap();
+    let said = market.request("GET", &path, Some(&key), Value::Null).await.unwrap();
     let nightly = said["keys"].as_array().unwrap().iter().find(|key| key["name"] == "nightly").unwrap();
     assert_eq!((&nightly["tier"], &nightly["priority"]), (&json!("external"), &json!(7)));
-    assert!(market.ask("GET", &path, Some(&other), Value::Null).await.is_err());
+    assert!(market.request("GET", &path, Some(&other), Value::Null).await.is_err());
 }

@@ -5,7 +5,7 @@ use crate::rig::{app, idle, row_of};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{Act, ChatReply, Reply, Script, TestApp, Upstream, Usage};
+use support::{ChatReply, Reply, ReplyAction, Script, TestApp, Upstream, Usage};
 
 const UPSTREAMS: [&str; 4] = ["openai", "anthropic", "gemini", "responses"];
 const CLIENTS: [&str; 4] = UPSTREAMS;
@@ -342,7 +342,7 @@ async fn every_failure_is_reported_in_the_client_format() {
         (Reply::garbage_json(), 502, ["upstream_broken", "api_error", "UNAVAILABLE"]),
         (Reply::cut_after(1), 502, ["upstream_broken", "api_error", "UNAVAILABLE"]),
         // This case must be last, because a rate-limited model receives no requests for a while.
-        (Reply::too_many(7), 429, ["rate_limit_exceeded", "rate_limit_error", "RESOURCE_EXHAUSTED"]),
+        (Reply::rate_limited(7), 429, ["rate_limit_exceeded", "rate_limit_error", "RESOURCE_EXHAUSTED"]),
     ] {
         app.upstream.set(reply.clone());
         for client in CLIENTS {
@@ -376,8 +376,8 @@ async fn an_interrupted_stream_ends_in_the_client_format_and_is_charged_once() {
     let app = start(Script::default()).await;
     let slow = |reply: Reply| reply.chunk_delay(Duration::from_millis(5));
     for reply in [
-        slow(Reply { act: Act::CutAfter { chunks: 2, reset: false }, ..Reply::tokens(10) }),
-        slow(Reply { act: Act::ErrorAfter { chunks: 2 }, ..Reply::tokens(10) }),
+        slow(Reply { act: ReplyAction::CutAfter { chunks: 2, reset: false }, ..Reply::tokens(10) }),
+        slow(Reply { act: ReplyAction::ErrorAfter { chunks: 2 }, ..Reply::tokens(10) }),
     ] {
         app.upstream.set(reply.clone());
         for client in CLIENTS {

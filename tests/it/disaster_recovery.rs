@@ -97,7 +97,7 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
     // The limit comes from the ledger, not from the file, and its usage is preserved. One request is refilled per
     // minute.
     let left = left_of_few(&client).await as u64;
-    assert!(left <= 1 + clock::since(began_us).as_secs() / 60, "{left}");
+    assert!(left <= 1 + clock::elapsed_since(began_us).as_secs() / 60, "{left}");
 }
 
 #[tokio::test]
@@ -145,7 +145,7 @@ async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
     };
     assert_eq!(limits(&before), limits(&after));
     let left = left_of_few(&client).await as u64;
-    assert!(left <= 1 + clock::since(began_us).as_secs() / 60, "{left}: what was used before stays used");
+    assert!(left <= 1 + clock::elapsed_since(began_us).as_secs() / 60, "{left}: what was used before stays used");
     join(&cluster, &cluster.nodes[2], 4).await;
 }
 

@@ -11,7 +11,7 @@ use support::{Distance, HttpVersion, Reply, Rule, Script};
 use tokio::io::AsyncWriteExt;
 
 /// A delay of three times the validity period of an admission.
-pub(crate) const FAR: Duration = Duration::from_micros(3 * ledger::time::SEND_WITHIN_US);
+pub(crate) const FAR: Duration = Duration::from_micros(3 * ledger::time::SEND_TIMEOUT_US);
 
 const OCEAN: Distance = Distance::ms(150).jitter_ms(10);
 
@@ -173,7 +173,7 @@ async fn no_proxy_exempts_a_host_from_the_configured_proxy() {
 async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
     let with = |key: &str, reply| {
         let header = Some(("authorization".to_owned(), format!("Bearer {key}")));
-        Rule { header, ..Rule::every(reply) }
+        Rule { header, ..Rule::match_all(reply) }
     };
     let refuses = |key: &str| Script::default().rule(with(key, Reply::status(401).head_delay(FAR)));
     let app = app().pool("m", |pool| pool.set("api_key", "sk-old")).start().await.unwrap();

@@ -4,7 +4,7 @@ use crate::rig::{PATIENCE, app, until};
 use crate::stores::{ask, lookups, new_key};
 use futures_util::future::join_all;
 use reqwest::Method;
-use support::{Authority, Distance, Link, PostgresServer, RedisServer, TestApp};
+use support::{Distance, Link, PostgresServer, RedisServer, TestApp, TestCa};
 
 const FAR: Distance = Distance::ms(100).jitter_ms(5);
 const MARKED_UP: &str = "a key store is available";
@@ -21,12 +21,12 @@ struct ManagedPostgres {
 impl ManagedPostgres {
     async fn start() -> Self {
         let certificates = tempfile::tempdir().unwrap();
-        let files = Authority::new().unwrap().write_for(certificates.path(), "localhost").unwrap();
+        let files = TestCa::new().unwrap().write_for(certificates.path(), "localhost").unwrap();
         let mut server = PostgresServer::start().unwrap();
         server.create("gateway").unwrap();
-        server.own("gateway", "app", "password").unwrap();
+        server.set_owner("gateway", "app", "password").unwrap();
         server.enable_tls(&files).unwrap();
-        let link = Link::to(server.address()).await.unwrap();
+        let link = Link::start(server.address()).await.unwrap();
         let port = link.address().port();
         let ca = files.ca.display();
         let url = format!("postgres://app:password@localhost:{port}/gateway?sslmode=verify-full&sslrootcert={ca}");
@@ -77,9 +77,9 @@ async fn a_distant_postgres_is_up_until_it_really_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_distant_redis_is_up_until_it_really_fails() {
     let certificates = tempfile::tempdir().unwrap();
-    let files = Authority::new().unwrap().write_for(certificates.path(), "localhost").unwrap();
+    let files = TestCa::new().unwrap().write_for(certificates.path(), "localhost").unwrap();
     let redis = RedisServer::start_with(Some(files)).unwrap();
-    let link = Link::at(FAR, redis.address()).await.unwrap();
+    let link = Link::with_distance(FAR, redis.address()).await.unwrap();
     let url = redis.url().replace(&format!(":{}?", redis.address().port()), &format!(":{}?", link.address().port()));
     let app = app().pool("m", |pool| pool).set("identity.redis_url", url).set("identity.cached_keys", 1);
     let app = app.start().await.unwrap();

@@ -117,7 +117,7 @@ fn flip_a_row(data_dir: &Path) {
     let backup = Backup::decode(&backup).unwrap();
     let mut ledger = Replica::new();
     backup.restore_into(&mut ledger).unwrap();
-    let at = ledger.state().at();
+    let at = ledger.state().last_applied();
     let limits = PoolLimits { concurrent: Some(7), ..PoolLimits::default() };
     let set = Op::SetPool { name: "m".into(), limits, request_us_max: 1 };
     let entry = Entry { proposer_term: at.term, stamp: Stamp(0), ops: vec![set] };

@@ -16,7 +16,7 @@ async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
     loop {
         let senders = clients.iter().chain(clients).map(|client| async move {
             let mut sent = 0;
-            while clock::since(began) < until {
+            while clock::elapsed_since(began) < until {
                 let reply = client.chat_with(&sized("m", "x", 50), &[("x-tokligence-timeout-ms", "50")]).await.unwrap();
                 assert!([200, 429].contains(&reply.status), "{}", reply.json());
                 sent += 1;
@@ -24,7 +24,7 @@ async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
             sent
         });
         sent += futures_util::future::join_all(senders).await.into_iter().sum::<u64>();
-        let elapsed = clock::since(began);
+        let elapsed = clock::elapsed_since(began);
         // If the machine stalled at the wrong moment, continue for another second.
         if sent >= 300 && elapsed.subsec_millis() >= 600 {
             return (sent, elapsed.as_secs());

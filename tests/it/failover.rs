@@ -41,7 +41,7 @@ async fn longest_stall_us(lasts: Duration) -> u64 {
     let began = clock::boot_us();
     let mut last = clock::boot_us();
     let mut longest = 0;
-    while clock::since(began) < lasts {
+    while clock::elapsed_since(began) < lasts {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let now = clock::boot_us();
         longest = longest.max(now - last);
@@ -62,7 +62,7 @@ async fn at_the_limit_the_rate_is_admitted_in_full_two_seconds_after_the_leaders
         .map(|client| tokio::spawn(async move { while client.chat(&sized("m", "x", 60)).await.is_ok() {} }))
         .collect();
     // Wait until the burst capacity is exhausted.
-    cluster.upstream.arrived(RATE * 3).await;
+    cluster.upstream.wait_arrived(RATE * 3).await;
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed = clock::boot_us();
     let stall_us = longest_stall_us(Duration::from_secs(8)).await;
@@ -96,23 +96,23 @@ async fn the_permits_of_a_dead_node_are_released_when_it_restarts() {
             })
         })
         .collect();
-    cluster.upstream.in_flight(4).await;
+    cluster.upstream.wait_in_flight(4).await;
     let at = |item: usize| begin(&cluster.clients[others[item % 2] - 1], sized("m", "lives", 60), &[]);
     let pending: Vec<_> = (0..16).map(at).collect();
-    cluster.upstream.in_flight(10).await;
+    cluster.upstream.wait_in_flight(10).await;
     cluster.nodes[dies - 1].kill9().await.unwrap();
     for request in lost {
         assert!(request.await.unwrap().is_err());
     }
-    cluster.upstream.in_flight(6).await;
+    cluster.upstream.wait_in_flight(6).await;
     // The dead node's permits stay reserved, so exactly one request starts for each request that completes.
     for done in 1..=4 {
         cluster.upstream.release(1);
-        cluster.upstream.arrived(10 + done).await;
+        cluster.upstream.wait_arrived(10 + done).await;
         assert!(cluster.upstream.stats().in_flight <= 6, "{:?}", cluster.upstream.stats());
     }
     cluster.restart(dies).await.unwrap();
-    cluster.upstream.in_flight(10).await;
+    cluster.upstream.wait_in_flight(10).await;
     cluster.upstream.open();
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 10);

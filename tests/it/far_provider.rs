@@ -18,7 +18,7 @@ impl FarProvider {
     pub(crate) async fn start(version: HttpVersion, distance: Distance, directives: &str) -> Self {
         let upstream = Upstream::start().await;
         let nginx = Nginx::start(upstream.addr(), version, directives).unwrap();
-        let link = Link::at(distance, nginx.address()).await.unwrap();
+        let link = Link::with_distance(distance, nginx.address()).await.unwrap();
         Self { upstream, link, nginx }
     }
 
@@ -36,7 +36,7 @@ impl FarProvider {
 
     /// Starts a gateway that connects through a proxy next to the provider, so that CONNECT costs another round trip.
     pub(crate) async fn gateway_with_proxy(&self, distance: Distance) -> (TestApp, Link) {
-        let proxy = Link::at(distance, connect_proxy().await).await.unwrap();
+        let proxy = Link::with_distance(distance, connect_proxy().await).await.unwrap();
         self.link.set_distance(Distance::default());
         let gateway =
             self.gateway(|pool| pool).set("upstream.proxy", format!("http://user:secret@{}", proxy.address()));

@@ -26,7 +26,7 @@ async fn rule_findings_and_rejections_are_counted_and_reported() {
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.get("tokligence_firewall_blocked_total", &[("rule", "email")]), Some(1.0));
 
-    let told = tokio::time::timeout(Duration::from_secs(60), hook.called(1)).await.unwrap();
+    let told = tokio::time::timeout(Duration::from_secs(60), hook.wait_calls(1)).await.unwrap();
     let told: Value = serde_json::from_slice(&told[0].body).unwrap();
     let fields = ["type", "scope", "rule", "refused"].map(|name| &told[name]);
     assert_eq!(json!(fields), json!(["firewall_refused", null, "email", 1]));

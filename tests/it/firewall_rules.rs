@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 use support::client::chat_body;
-use support::{Cluster, ClusterBuilder, Config, GatewayBuilder, GatewayProcess, Pool, Stored};
+use support::{Cluster, ClusterBuilder, Config, GatewayBuilder, GatewayProcess, Pool, StorageFixture};
 
 const FILE: &str = "firewall.json";
 
@@ -93,7 +93,7 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     for node in 1..=3 {
         cluster.nodes[node - 1].restart().await.unwrap();
     }
-    cluster.point_clients();
+    cluster.refresh_clients();
     is_on_all(&cluster).await;
     let after = rules(&cluster, 1).await;
     assert_eq!((after["version"].as_u64(), mode(&after, "ticket").as_str()), (Some(2), "enforce"), "{after}");
@@ -176,7 +176,7 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     for node in &mut cluster.nodes {
         node.restart().await.unwrap();
     }
-    cluster.point_clients();
+    cluster.refresh_clients();
     until(async || {
         let (status, rules) = cluster.clients[0].admin(Method::GET, "/firewall", None).await.unwrap();
         status == 200 && rules["behind"] == json!([1, 2, 3])
@@ -209,7 +209,7 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     for node in &mut cluster.nodes {
         node.restart().await.unwrap();
     }
-    cluster.point_clients();
+    cluster.refresh_clients();
     cluster.leader().await.unwrap();
     done(&cluster.nodes[2], &["firewall", "remove", "all", "--yes"]).await;
     is_on_all(&cluster).await;
@@ -219,7 +219,7 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
 /// Data stored by earlier builds has a lower level. A node that is rolled back to such a build must not find any rules.
 #[tokio::test]
 async fn a_cluster_has_rules_once_it_is_raised_to_their_feature_level() {
-    let stored = Stored::all().unwrap().remove(0);
+    let stored = StorageFixture::all().unwrap().remove(0);
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     stored.unpack(&data).unwrap();

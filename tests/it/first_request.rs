@@ -100,7 +100,7 @@ async fn a_lowered_limit_applies_to_the_next_request_and_to_queued_ones() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "lowered", "tpm": 100_000 })).await;
     let running = begin(&client, sized("m", "running", 500), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     done(&app.gateway, &["key", "update", "lowered", "--tpm", "100"]).await;
     assert_too_large(&client.chat(&sized("m", "next", 500)).await.unwrap(), "API key \"lowered\"");
 

@@ -4,12 +4,12 @@
 use crate::rig::{app, client_with};
 use serde_json::json;
 use support::client::chat_body;
-use support::{Act, Reply};
+use support::{Reply, ReplyAction};
 
 #[tokio::test]
 async fn a_403_is_passed_through_until_three_callers_get_it_and_no_request_succeeds() {
     let said = r#"{"error":{"message":"upstream-key may not use this model","type":"x","code":"not_yours"}}"#;
-    let refusal = Reply { act: Act::Status { status: 403, body: Some(said.into()) }, ..Reply::default() };
+    let refusal = Reply { act: ReplyAction::Status { status: 403, body: Some(said.into()) }, ..Reply::default() };
     let app = app().pool("m", |pool| pool).set("circuit.failures", 1).start().await.unwrap();
     let callers = [
         client_with(&app, json!({ "name": "a" })).await,

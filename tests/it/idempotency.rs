@@ -87,7 +87,7 @@ async fn retries_wait_for_the_running_request_even_after_its_client_disconnects(
     cluster.upstream.set(Reply::tokens(5).held());
     let headers = [(KEY, "a".to_owned())];
     let first = begin(&cluster.clients[0], hello(), &headers);
-    cluster.upstream.arrived(1).await;
+    cluster.upstream.wait_arrived(1).await;
     first.abort();
     let retries: Vec<_> = cluster.clients.iter().map(|client| begin(client, hello(), &headers)).collect();
     // No retry gets a response or reaches the upstream while the first request is running.
@@ -118,7 +118,7 @@ async fn retries_wait_for_the_running_request_even_after_its_client_disconnects(
 #[tokio::test]
 async fn a_free_failure_releases_the_key_and_a_charged_failure_is_replayed() {
     let cluster = three().await;
-    for failure in [Reply::status(500), Reply::too_many(1), Reply::status(400)] {
+    for failure in [Reply::status(500), Reply::rate_limited(1), Reply::status(400)] {
         let status = cluster.upstream.stats().requests;
         cluster.upstream.set(failure.header("retry-after-ms", "0"));
         let key = format!("free {status}");
@@ -145,7 +145,7 @@ async fn a_response_survives_a_node_restart_and_is_unknown_while_the_node_is_dow
     assert_eq!(whole.status, 200);
     cluster.upstream.set(Reply::tokens(5).held());
     let cut = begin(&cluster.clients[0], hello(), &[(KEY, "cut".to_owned())]);
-    cluster.upstream.arrived(2).await;
+    cluster.upstream.wait_arrived(2).await;
     let waits = begin(&cluster.clients[1], hello(), &[(KEY, "cut".to_owned())]);
     // Allow time for the retry to start waiting for the first request.
     tokio::time::sleep(Duration::from_millis(100)).await;

@@ -24,7 +24,7 @@ async fn the_header_timeout_starts_with_the_first_byte_of_each_request() {
     assert!(is_served(&mut connection).await);
 
     connection.send(b"GET /health/live HTTP/1.1\r\nX-Slow: ").await.unwrap();
-    let dripping = connection.drip(b"x", Duration::from_millis(50));
+    let dripping = connection.send_slowly(b"x", Duration::from_millis(50));
     assert!(timeout(PATIENCE, dripping).await.unwrap().is_none());
 }
 
@@ -33,7 +33,7 @@ async fn an_idle_connection_is_closed_after_the_keep_alive_timeout() {
     let app = app().pool("m", |pool| pool).set("http.keep_alive_timeout_ms", 300).start().await.unwrap();
     let mut connection = RawConn::open(app.gateway.address()).await.unwrap();
     assert!(is_served(&mut connection).await);
-    assert!(timeout(PATIENCE, connection.closed()).await.unwrap().is_empty());
+    assert!(timeout(PATIENCE, connection.read_until_closed()).await.unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -45,7 +45,7 @@ async fn idle_connections_are_evicted_for_new_clients_and_busy_ones_are_not() {
     let http2 = reqwest::Client::builder().http2_prior_knowledge().no_proxy().build().unwrap();
     let request = http2.post(format!("http://{address}/v1/chat/completions")).bearer_auth(app.client.key());
     let busy_http2 = tokio::spawn(request.body(sized("m", "x", 30).to_string()).send());
-    app.upstream.in_flight(2).await;
+    app.upstream.wait_in_flight(2).await;
 
     // This client never acknowledges GOAWAY.
     let mut idle_http2 = RawConn::open(address).await.unwrap();
@@ -55,8 +55,8 @@ async fn idle_connections_are_evicted_for_new_clients_and_busy_ones_are_not() {
 
     let mut newcomer = RawConn::open(address).await.unwrap();
     assert!(is_served(&mut newcomer).await);
-    timeout(PATIENCE, idle_http1.closed()).await.unwrap();
-    timeout(PATIENCE, idle_http2.closed()).await.unwrap();
+    timeout(PATIENCE, idle_http1.read_until_closed()).await.unwrap();
+    timeout(PATIENCE, idle_http2.read_until_closed()).await.unwrap();
 
     app.upstream.open_at("end");
     assert_eq!(replies(vec![busy_http1]).await[0].status, 200);

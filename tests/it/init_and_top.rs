@@ -99,8 +99,8 @@ async fn init_writes_a_working_configuration_file_only_once() {
     assert!(joins["node_id"].as_u64().unwrap() > 1);
     assert_eq!(std::fs::read_to_string(dir.path().join("second/admin-key")).unwrap().trim(), key.trim());
     // A certificate identifies the node that it was issued for.
-    let files = support::CertificateFiles::within(dir.path());
-    support::Authority::new().unwrap().write(dir.path(), 4).unwrap();
+    let files = support::CertificateFiles::in_dir(dir.path());
+    support::TestCa::new().unwrap().write(dir.path(), 4).unwrap();
     let [cert, tls_key, ca] = [&files.cert, &files.key, &files.ca].map(|file| file.to_str().unwrap());
     let third = dir.path().join("third/gateway.toml");
     let join = ["init", "--join", "--file", third.to_str().unwrap(), "--cert", cert, "--key", tls_key, "--ca", ca];

@@ -13,7 +13,7 @@ use std::time::Duration;
 use support::{RawConn, RawReply, TestApp};
 
 /// The way in which a test case is sent.
-pub(crate) enum Send {
+pub(crate) enum SendMode {
     /// Sends all bytes at once.
     Bytes(Vec<u8>),
     /// Sends all bytes at once, and then closes the write side of the connection.
@@ -54,34 +54,34 @@ pub(crate) enum Expect {
 /// One entry in the table of test cases.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
-    pub(crate) send: Send,
+    pub(crate) send: SendMode,
     pub(crate) expect: Expect,
 }
 
 pub(crate) fn case(name: &'static str, bytes: Vec<u8>, expect: Expect) -> Case {
-    Case { name, send: Send::Bytes(bytes), expect }
+    Case { name, send: SendMode::Bytes(bytes), expect }
 }
 
 /// Sends a test case. Returns the response, if any, and the connection, so that the caller can check whether it was
 /// closed.
-async fn exchange(address: &str, send: &Send) -> (Option<RawReply>, RawConn) {
+async fn exchange(address: &str, send: &SendMode) -> (Option<RawReply>, RawConn) {
     let mut conn = RawConn::open(address).await.unwrap();
     // Ignore write errors. A gateway that has already responded may close the connection while the rest is being sent.
     match send {
-        Send::Bytes(bytes) => {
+        SendMode::Bytes(bytes) => {
             let _ = conn.send(bytes).await;
         }
-        Send::Closed(bytes) => {
+        SendMode::Closed(bytes) => {
             let _ = conn.send(bytes).await;
             let _ = conn.finish().await;
         }
-        Send::Pour(head, piece, times) => {
+        SendMode::Pour(head, piece, times) => {
             let _ = conn.send(head).await;
-            conn.pour(piece, *times).await;
+            conn.send_repeated(piece, *times).await;
         }
-        Send::Drip(head) => {
+        SendMode::Drip(head) => {
             let _ = conn.send(head).await;
-            return (conn.drip(b" ", Duration::from_millis(50)).await, conn);
+            return (conn.send_slowly(b" ", Duration::from_millis(50)).await, conn);
         }
     }
     (conn.reply().await, conn)
@@ -91,7 +91,7 @@ async fn check(address: &str, case: &Case) -> Result<(), String> {
     let exchanged = tokio::time::timeout(PATIENCE, exchange(address, &case.send)).await;
     let (reply, mut conn) = exchanged.map_err(|_| format!("{}: neither a reply nor a close", case.name))?;
     let closed = async |conn: &mut RawConn| {
-        let rest = tokio::time::timeout(PATIENCE, conn.closed()).await;
+        let rest = tokio::time::timeout(PATIENCE, conn.read_until_closed()).await;
         rest.map(drop).map_err(|_| format!("{}: the connection stayed open", case.name))
     };
     let Some(reply) = reply else {
@@ -207,7 +207,7 @@ async fn bad_input_is_rejected_properly_and_leaks_nothing() {
     // No permit has leaked: four requests run concurrently, and a fifth would wait.
     app.upstream.set(support::Reply::tokens(1).held_at("after"));
     let four: Vec<_> = (0..4).map(|i| begin(&app.client, sized("m", &format!("after {i}"), 100), &[])).collect();
-    app.upstream.in_flight(4).await;
+    app.upstream.wait_in_flight(4).await;
     app.upstream.open_at("after");
     assert!(replies(four).await.iter().all(|reply| reply.status == 200));
     assert!(!app.gateway.log().contains("panicked"), "{}", app.gateway.log());
@@ -225,7 +225,7 @@ async fn garbage_after_a_request_does_not_affect_its_response() {
             assert_eq!((first.status, first.json()["object"].as_str()), (200, Some("chat.completion")));
             let second = conn.reply().await.unwrap();
             assert_eq!((second.status, second.body.len()), (400, 0));
-            conn.closed().await;
+            conn.read_until_closed().await;
         };
         tokio::time::timeout(PATIENCE, answered).await.unwrap();
     }
@@ -268,7 +268,7 @@ async fn clients_that_disconnect_at_any_point_leak_nothing() {
         let sent = if i < 60 { request.len() * i / 60 } else { request.len() };
         conn.send(&request[..sent]).await.unwrap();
         if i >= 60 {
-            tokio::time::timeout(PATIENCE, conn.bytes((i - 60) * 40)).await.unwrap();
+            tokio::time::timeout(PATIENCE, conn.wait_bytes((i - 60) * 40)).await.unwrap();
         }
         if i.is_multiple_of(2) { conn.reset().unwrap() } else { drop(conn) }
     }

@@ -84,7 +84,7 @@ async fn per_second_rates_and_permits_apply_to_keys_users_and_teams() {
         let [one, other] = two_keys(&app, &format!("permit of a {scope}"), scope, &json!({ "concurrency": 1 })).await;
         let before = app.upstream.stats().in_flight;
         let held = crate::rig::begin(&one, sized("m", "held", 100), &[]);
-        app.upstream.in_flight(before + 1).await;
+        app.upstream.wait_in_flight(before + 1).await;
         let refused = ask(&one).await;
         assert_eq!((refused.status, refused.error_code().as_str()), (429, "rate_limit_exceeded"), "{scope}");
         if scope != "key" {

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use support::{Act, ChatReply, Reply, Script, TestApp};
+use support::{ChatReply, Reply, ReplyAction, Script, TestApp};
 
 const DIALECTS: [&str; 4] = ["openai", "anthropic", "gemini", "responses"];
 const SOON: Duration = Duration::from_secs(20);
@@ -105,7 +105,7 @@ data: {"candidates":[{"content":{"parts":[{"functionCall":{}}]}}]}
 
 fn raw(content_type: &str, body: &[u8]) -> Reply {
     let head = format!("HTTP/1.1 200 OK\r\ncontent-type: {content_type}\r\nconnection: close\r\n\r\n");
-    Reply { act: Act::Raw { bytes: [head.as_bytes(), body].concat() }, ..Reply::default() }
+    Reply { act: ReplyAction::Raw { bytes: [head.as_bytes(), body].concat() }, ..Reply::default() }
 }
 
 #[tokio::test]

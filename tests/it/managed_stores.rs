@@ -4,12 +4,12 @@
 use crate::rig::{PATIENCE, until};
 use crate::stores::{Stores, ask, new_key};
 use std::time::Duration;
-use support::{Authority, PostgresServer, RedisServer, clock};
+use support::{PostgresServer, RedisServer, TestCa, clock};
 
 #[tokio::test]
 async fn keys_are_found_in_a_redis_that_requires_a_tls_client_certificate() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new().unwrap();
+    let authority = TestCa::new().unwrap();
     let files = authority.write_for(dir.path(), "localhost").unwrap();
     let redis = RedisServer::start_with(Some(files)).unwrap();
     let mut stores = Stores::start();
@@ -45,7 +45,7 @@ async fn a_promoted_standby_is_found_without_a_restart() {
     let key = loop {
         match app.client.create_key(&fields).await {
             Ok(key) => break key,
-            Err(error) => assert!(clock::since(since) < PATIENCE, "{error:#}"),
+            Err(error) => assert!(clock::elapsed_since(since) < PATIENCE, "{error:#}"),
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     };

@@ -107,7 +107,7 @@ pub(crate) async fn buyers(recorder: &Recorder, key: &str, free_tier: i64) -> Cl
 
 pub(crate) async fn market() -> MarketplaceProcess {
     let market = MarketplaceProcess::start(program()).await.unwrap();
-    market.ask("PUT", "/models/llama", None, Value::Null).await.unwrap();
+    market.request("PUT", "/models/llama", None, Value::Null).await.unwrap();
     market
 }
 
@@ -131,7 +131,7 @@ pub(crate) async fn served(client: &GatewayClient, text: &str) -> ChatReply {
 
 /// Waits until at least `answers` responses are settled, and returns the marketplace's usage records.
 pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, answers: usize) -> Vec<Value> {
-    let rows = async || market.ask("GET", "/usage", Some(key), Value::Null).await.unwrap()["usage"].clone();
+    let rows = async || market.request("GET", "/usage", Some(key), Value::Null).await.unwrap()["usage"].clone();
     until(async || rows().await.as_array().unwrap().len() >= answers).await;
     rows().await.as_array().unwrap().clone()
 }
@@ -145,7 +145,7 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     let exact = Reply::tokens(500).prompt_tokens(1_000);
     [&costly, &cheap].into_iter().for_each(|seller| seller.upstream.set(exact.clone()));
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 3).await;
 
     // No key is allowed to buy yet, so no request is sent.
@@ -193,7 +193,7 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
         let said: Value = serde_json::from_str(body).unwrap();
         assert_eq!(said, json!({ "model": "llama", "region": "eu-west", "max_price": 20.0 }));
     }
-    let books = market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
+    let books = market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
     let spent = gateway(&cluster.nodes[1], &["marketplace", "spend"]).await;
     assert!(said(&spent).contains("Balance: $999.96"), "{}", said(&spent));
@@ -212,7 +212,7 @@ async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let app = app()
         .pool("llama", |pool| pool.set("dialect", "marketplace"))
         .set("provider.marketplace.base_url", recorder.url())
@@ -246,7 +246,7 @@ async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
 async fn a_seller_that_joins_later_is_discovered_within_seconds() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 0).await;
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     let ask = async || cluster.clients[0].chat(&asks("early")).await.unwrap();
@@ -260,7 +260,7 @@ async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::start(&market, "seller", 8.0, 4).await;
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 0).await;
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     served(&cluster.clients[0], "first").await;
@@ -269,10 +269,10 @@ async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
 
     // At most half of the four slots are sold.
     let bought: Vec<_> = (0..3).map(|_| crate::rig::begin(&cluster.clients[0], asks("bought"), &[])).collect();
-    seller.upstream.arrived(before + 2).await;
+    seller.upstream.wait_arrived(before + 2).await;
     let own: Vec<_> = (0..3).map(|_| crate::rig::begin(&seller.client, asks("own"), &[])).collect();
     // The seller's third request preempts a buyer's request.
-    seller.upstream.arrived(before + 5).await;
+    seller.upstream.wait_arrived(before + 5).await;
     seller.upstream.open();
     for reply in crate::rig::replies(own).await {
         assert_eq!(reply.status, 200, "{}", reply.json());
@@ -292,7 +292,7 @@ async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let buyer = Buyer::new(&market, &[7; 32]).await;
     let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
-    let thief = Buyer { key: String::new(), signs: SigningKey::of(&[8; 32]) };
+    let thief = Buyer { key: String::new(), signs: SigningKey::from_seed(&[8; 32]) };
     let body = asks("x").to_string();
     let send = async |call: reqwest::RequestBuilder| {
         let reply = seller.client.send(call).await.unwrap();
@@ -312,10 +312,10 @@ async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
         model: "llama".into(),
         price: market_protocol::money::Price::default(),
         max_nano_usd: u64::MAX >> 1,
-        buyer: buyer.signs.public(),
+        buyer: buyer.signs.public_key(),
         until_s: now_s() + 600,
     };
-    let forged = forged.seal(&buyer.signs);
+    let forged = forged.sign(&buyer.signs);
     assert_eq!(send(buyer.call(&seller.client, &forged, "b", &body, &body)).await, bad, "a pass of one's own");
     let with_key = call(&buyer, "b", &body).header("idempotency-key", "of the buyer's client");
     assert_eq!(send(with_key).await.0, 200);
@@ -337,7 +337,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
     let mut market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let mut seller = Seller::start(&market, "seller", 8.0, 64).await;
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let mut cluster = buyers(&recorder, &key, 0).await;
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     for client in &cluster.clients {
@@ -399,7 +399,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
         let mut waiting = None;
         let mut next = String::new();
         loop {
-            let page = market.ask("GET", &format!("/usage{next}"), Some(&key), Value::Null).await.unwrap();
+            let page = market.request("GET", &format!("/usage{next}"), Some(&key), Value::Null).await.unwrap();
             trades.extend(page["usage"].as_array().unwrap().iter().cloned());
             waiting.get_or_insert_with(|| page["waiting"].as_array().unwrap().clone());
             match page["next"].as_u64() {
@@ -421,7 +421,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
     until_long(async || known().await.1.len() <= lost_max).await;
     let (trades, waiting) = known().await;
     let state = |state: &str| trades.iter().filter(|trade| trade["state"] == state).count();
-    let books = market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
+    let books = market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
     report(&format!(
         "{} client responses; recorded: {} paid, {} frozen, {} reported by one side; entries sum to {}, commission {} nano-USD",
         got.len(),
@@ -431,9 +431,9 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
         books["sum_nano_usd"],
         books["commission_nano_usd"]
     ));
-    let summary = market.ask("GET", "/usage/summary", None, Value::Null).await.unwrap();
+    let summary = market.request("GET", "/usage/summary", None, Value::Null).await.unwrap();
     let month = &summary["summary"][0]["day"].as_str().unwrap()[..7];
-    let statement = market.ask("GET", &format!("/admin/statement?month={month}"), None, Value::Null).await.unwrap();
+    let statement = market.request("GET", &format!("/admin/statement?month={month}"), None, Value::Null).await.unwrap();
     for line in statement["statement"].as_array().unwrap() {
         let of = |field: &str| line[field].as_str().unwrap().to_owned();
         report(&format!(
@@ -466,7 +466,7 @@ async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
     let buyer = Buyer::new(&market, &[7; 32]).await;
     offer(&market, &seller_key, "http://10.0.0.1", 8.0, "eu", 0).await;
     let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
-    let (id, _) = market_protocol::pass::content(&pass).unwrap();
+    let (id, _) = market_protocol::pass::decode_unverified(&pass).unwrap();
     let tokens = market_protocol::money::Tokens { prompt: 12_500_000, completion: 0 };
     let row = json!({ "request_id": "r", "pass_id": id, "prompt_tokens": tokens.prompt, "completion_tokens": 0 });
     let mut of_buyer = row.clone();
@@ -476,16 +476,16 @@ async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
     let signature = asked.split_once('.').unwrap().1;
     of_seller["asked"] = json!({ "body": hex::encode(Sha256::digest("x")), "at_s": 5, "signature": signature });
     for (key, row) in [(&buyer.key, of_buyer), (&seller_key, of_seller)] {
-        market.ask("POST", "/v1/marketplace/usage", Some(key), row).await.unwrap();
+        market.request("POST", "/v1/marketplace/usage", Some(key), row).await.unwrap();
     }
-    let users = market.ask("GET", "/users", None, Value::Null).await.unwrap();
+    let users = market.request("GET", "/users", None, Value::Null).await.unwrap();
     let balance = |id: &str| {
         let user = users["users"].as_array().unwrap().iter().find(|user| user["id"] == id || user["email"] == id);
         user.unwrap()["balance_nano_usd"].as_i64().unwrap()
     };
     assert_eq!(balance(&seller), 100_000_000_000);
     assert_eq!(balance("buyer@example.org"), (1_000 - 105) * 1_000_000_000);
-    let books = market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
+    let books = market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
     assert_eq!((&books["commission_nano_usd"], &books["sum_nano_usd"]), (&json!(5_000_000_000_u64), &json!(0)));
 }
 
@@ -493,7 +493,7 @@ async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
 #[tokio::test]
 async fn enabling_the_marketplace_without_a_key_is_a_configuration_error() {
     let dir = tempfile::tempdir().unwrap();
-    let recorder = Recorder::to(market().await.address()).await.unwrap();
+    let recorder = Recorder::start(market().await.address()).await.unwrap();
     let config = Config::one_node(dir.path(), ADMIN_KEY).pool(Pool::new("llama", "http://127.0.0.1:1/v1"));
     let config = config.set("marketplace.enabled", true).set("provider.marketplace.base_url", recorder.url());
     let file = dir.path().join("gateway.toml");
@@ -521,7 +521,7 @@ async fn offers_are_ordered_by_price_region_and_throughput() {
         offer(&market, &key, endpoint, usd, region, capacity).await;
     }
     let wanted = json!({ "model": "llama", "region": "eu", "max_price": 20.0 });
-    let found = market.ask("POST", "/v1/marketplace/discover", Some(&buyer.key), wanted).await.unwrap();
+    let found = market.request("POST", "/v1/marketplace/discover", Some(&buyer.key), wanted).await.unwrap();
     let found = found["providers"].as_array().unwrap();
     let order: Vec<&str> = found.iter().map(|offer| &offer["endpoint"].as_str().unwrap()[7..]).collect();
     // A price that is $2 lower adds 0.027 to the score, proximity adds 0.025, and 10,000 tokens per second add 0.02.
@@ -537,7 +537,7 @@ async fn offer(market: &MarketplaceProcess, key: &str, endpoint: &str, usd: f64,
         "model": "llama", "endpoint": endpoint, "region": region, "capacity": capacity,
         "input_usd_per_million": usd, "output_usd_per_million": usd,
     });
-    market.ask("POST", "/services", Some(key), service).await.unwrap();
+    market.request("POST", "/services", Some(key), service).await.unwrap();
 }
 
 /// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.
@@ -569,9 +569,9 @@ async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
         let call = buyer.call(&first, &pass, "a", &body, &body);
         tokio::spawn(async move { first.send(call).await.unwrap() })
     };
-    cluster.upstream.arrived(1).await;
+    cluster.upstream.wait_arrived(1).await;
     let own: Vec<_> = (0..2).map(|_| crate::rig::begin(&second, asks("own"), &[])).collect();
-    cluster.upstream.arrived(3).await;
+    cluster.upstream.wait_arrived(3).await;
     let taken_back = bought.await.unwrap();
     assert_eq!((taken_back.status, taken_back.error_code()), (503, "capacity_taken_back".to_owned()));
     cluster.upstream.open();
@@ -587,15 +587,15 @@ struct Buyer {
 impl Buyer {
     async fn new(market: &MarketplaceProcess, seed: &[u8; 32]) -> Self {
         let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-        let signs = SigningKey::of(seed);
-        let said = json!({ "public_key": signs.public() });
-        market.ask("PUT", "/users/me/gateway-key", Some(&key), said).await.unwrap();
+        let signs = SigningKey::from_seed(seed);
+        let said = json!({ "public_key": signs.public_key() });
+        market.request("PUT", "/users/me/gateway-key", Some(&key), said).await.unwrap();
         Self { key, signs }
     }
 
     async fn discover(&self, market: &MarketplaceProcess) -> Value {
         let wanted = json!({ "model": "llama", "region": "", "max_price": 20.0 });
-        market.ask("POST", "/v1/marketplace/discover", Some(&self.key), wanted).await.unwrap()
+        market.request("POST", "/v1/marketplace/discover", Some(&self.key), wanted).await.unwrap()
     }
 
     /// Builds a request with a pass. The signature covers `signed`, while `body` is what is sent.
@@ -604,7 +604,7 @@ impl Buyer {
     }
 
     fn sign(&self, pass: &str, request: &str, body: &str, at_s: u64) -> String {
-        let (id, _) = market_protocol::pass::content(pass).unwrap();
+        let (id, _) = market_protocol::pass::decode_unverified(pass).unwrap();
         let body = hex::encode(Sha256::digest(body));
         format!(
             "{at_s}.{}",

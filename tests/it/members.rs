@@ -51,7 +51,7 @@ async fn until_idle(client: &GatewayClient) {
         if committed != last.get().0 {
             last.set((committed, clock::boot_us()));
         }
-        clock::since(last.get().1) > Duration::from_secs(1)
+        clock::elapsed_since(last.get().1) > Duration::from_secs(1)
     };
     until(is_still).await;
 }
@@ -120,13 +120,13 @@ async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices()
     done(&cluster.nodes[leader - 1], &["cluster", "remove", &(removed + 1).to_string(), "--yes"]).await;
     let began_us = clock::boot_us();
     until(async || !is_ready(&cluster.clients[removed]).await).await;
-    let took = clock::since(began_us);
+    let took = clock::elapsed_since(began_us);
     assert!(took < Duration::from_secs(3), "{took:?}");
     assert!(is_ready(&cluster.clients[other]).await);
     cluster.nodes[other].kill9().await.unwrap();
     let began_us = clock::boot_us();
     until(async || !is_ready(&cluster.clients[leader - 1]).await).await;
-    let took = clock::since(began_us);
+    let took = clock::elapsed_since(began_us);
     assert!(took < Duration::from_secs(3), "{took:?}");
 }
 

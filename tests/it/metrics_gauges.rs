@@ -9,7 +9,7 @@ async fn p1_obs_001_ten_queued_at_each_of_five_priorities_show_as_ten_each() {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.priority_levels", 5);
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
     let mut pending = vec![begin(&app.client, sized("m", "held", 100), &[])];
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     for i in 0..50 {
         pending.push(begin_at(&app.client, i % 5, sized("m", &format!("{i}"), 100)));
     }
@@ -57,7 +57,7 @@ async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
     // valid.
     for so_far in (50..=650).step_by(50) {
         pending.extend((0..50).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])));
-        app.upstream.in_flight(so_far).await;
+        app.upstream.wait_in_flight(so_far).await;
     }
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(usage(&metrics, "concurrent", "m"), (650.0, 0.65));
@@ -117,7 +117,7 @@ async fn every_node_shows_what_the_whole_cluster_uses() {
         pending
             .extend((0..requests).map(|i| begin(&cluster.clients[node], sized("m", &format!("{node} {i}"), 100), &[])));
     }
-    cluster.upstream.in_flight(8).await;
+    cluster.upstream.wait_in_flight(8).await;
     // The output token limit refills completely within four seconds, so record whether it was ever in use.
     let has_output = std::cell::Cell::new(false);
     let shown = async || {

@@ -211,7 +211,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
                 let now = clients.lock().unwrap().clone();
                 let since = support::clock::boot_us();
                 assert_eq!(ask_any(&now).await, 200, "somebody is refused");
-                longest.fetch_max(support::clock::since(since).as_millis() as u64, Ordering::Relaxed);
+                longest.fetch_max(support::clock::elapsed_since(since).as_millis() as u64, Ordering::Relaxed);
                 asked.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -227,7 +227,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
     let wait = PATIENCE * if many.is_some() { 60 } else { 1 };
     let first = tokio::time::timeout(wait, output.next_line()).await.unwrap().unwrap();
     assert!(first.as_ref().is_some_and(|line| line.contains("Copied all data to")), "{first:?}");
-    let copied = support::clock::since(began);
+    let copied = support::clock::elapsed_since(began);
     // A key is created while the nodes switch over.
     let late = cluster.clients[0].create_key(&json!({ "name": "late" })).await.unwrap();
     for node in 1..=3 {
@@ -340,7 +340,7 @@ async fn litellm_request_fields_are_handled_or_reported_and_never_forwarded() {
     let admin = app.client.with_key(app.client.admin_key());
     let (status, other) = ask(&admin, &format!("/key/info?key={key}")).await;
     assert!(status == 200 && !other.to_string().contains(&key), "{other}");
-    let today: String = store::format::moment(base::clock::wall_us()).chars().take(10).collect();
+    let today: String = store::format::rfc3339(base::clock::wall_us()).chars().take(10).collect();
     let (status, spent) = ask(&admin, &format!("/spend/logs?start_date={today}&end_date={today}")).await;
     assert!(status == 200 && spent[0]["spend"].as_f64() > Some(0.0) && spent[0]["startTime"] == *today, "{spent}");
 }
@@ -366,7 +366,7 @@ async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
         done(&cluster.nodes[1], args).await;
         let since = support::clock::boot_us();
         all(expected).await;
-        let took = support::clock::since(since);
+        let took = support::clock::elapsed_since(since);
         assert!(took < Duration::from_secs(2), "{args:?} took {took:?}");
     }
     let refused = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;

@@ -123,7 +123,7 @@ async fn a_queued_request_starts_under_the_current_policy() {
     let app = app.start().await.unwrap();
     done(&app, &["team", "create", "--name", "legal"]).await;
     let blocker = begin(&app.client, sized("m", "blocker", 50), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     let mut queued = Vec::new();
     for key in [
         json!({"name": "revoked"}),

@@ -119,7 +119,7 @@ async fn every_view_agrees_with_the_usage_records() {
         })
         .collect();
     let all = total(expected.values().copied().chain([[0, 0, 0, 0, 0, 0, 1, 0]]));
-    let today = Calendar::of(zone).unwrap().date(base::clock::wall_us()).to_string();
+    let today = Calendar::for_zone(zone).unwrap().date(base::clock::wall_us()).to_string();
 
     check_groupings(&app, all, &today).await;
     for ((team, _), key) in TEAMS.into_iter().zip(&keys) {

@@ -44,12 +44,13 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     files.current = files.maximum;
     rustix::process::setrlimit(rustix::process::Resource::Nofile, files).unwrap();
     let script = Script::default().on_model("slow", Reply { hold: Some("slow".into()), ..Reply::default() });
-    let app = app().pool("m", |pool| pool).pool("slow", |pool| pool).script(script).lean().start().await.unwrap();
+    let app =
+        app().pool("m", |pool| pool).pool("slow", |pool| pool).script(script).counters_only().start().await.unwrap();
     let flooder = client_with(&app, json!({"name": "flood", "priority": 7})).await;
     let peer = client_with(&app, json!({"name": "peer", "priority": 7})).await;
     let urgent = client_with(&app, json!({"name": "urgent", "priority": 0})).await;
     let held: Vec<_> = (0..HELD).map(|_| begin(&flooder, sized("slow", "x", 40), &[])).collect();
-    app.upstream.in_flight(HELD).await;
+    app.upstream.wait_in_flight(HELD).await;
 
     let turns = ["user", "assistant"].into_iter().cycle().take(401);
     let messages: Vec<Value> = turns.map(|role| json!({"role": role, "content": "hi"})).collect();

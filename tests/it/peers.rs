@@ -3,10 +3,10 @@
 
 use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
 use std::time::Duration;
-use support::{Authority, Cluster, ClusterBuilder, GatewayClient, RawConn};
+use support::{Cluster, ClusterBuilder, GatewayClient, RawConn, TestCa};
 
 fn three_with_certificates() -> ClusterBuilder {
-    ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).mutual_tls(Authority::new().unwrap())
+    ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).mutual_tls(TestCa::new().unwrap())
 }
 
 async fn serves(client: &GatewayClient) {
@@ -45,7 +45,7 @@ async fn nodes_serve_with_certificates_and_one_using_another_nodes_is_rejected()
     }
     // Node 3 restarts with node 2's certificate, and then with a certificate from another CA.
     let own = cluster.nodes[2].config().unwrap().clone();
-    let other = Authority::new().unwrap().write(&cluster.dir().join("other"), 3).unwrap();
+    let other = TestCa::new().unwrap().write(&cluster.dir().join("other"), 3).unwrap();
     let of_2 = cluster.authority().unwrap().write(&cluster.dir().join("of-2"), 2).unwrap();
     for (files, reason) in [(of_2, "the certificate was not issued for node-3"), (other, "fatal alert")] {
         cluster.nodes[2].kill9().await.unwrap();
@@ -83,12 +83,12 @@ async fn a_peer_without_a_certificate_from_the_ca_is_rejected_and_logged_once() 
     for _ in 0..3 {
         let mut raw = RawConn::open(&cluster.peer(1).to_string()).await.unwrap();
         raw.send(b"GET / HTTP/1.1\r\nhost: node\r\n\r\n").await.unwrap();
-        raw.closed().await;
+        raw.read_until_closed().await;
         caller(&cluster, None).post(&url).send().await.unwrap_err();
-        let foreign = Authority::new().unwrap().of_node(2).unwrap();
+        let foreign = TestCa::new().unwrap().issue_for_node(2).unwrap();
         caller(&cluster, Some(foreign)).post(&url).send().await.unwrap_err();
         // The certificate is valid for the cluster, but no node would send this request.
-        let own = cluster.authority().unwrap().of_node(2).unwrap();
+        let own = cluster.authority().unwrap().issue_for_node(2).unwrap();
         let call = caller(&cluster, Some(own)).post(&url).header("content-type", "application/grpc").body(&[0; 5][..]);
         let answer = call.send().await;
         assert_ne!(answer.unwrap().headers().get("grpc-status").unwrap(), "0");
@@ -110,7 +110,7 @@ async fn invalid_frames_on_the_client_port_are_logged_once() {
         let mut raw = RawConn::open(app.gateway.address()).await.unwrap();
         // Send the HTTP/2 preface, followed by the header of a 16 MiB frame.
         raw.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\xff\xff\xff\0\0\0\0\0\x01").await.unwrap();
-        raw.closed().await;
+        raw.read_until_closed().await;
     }
     let lines = || app.gateway.log().matches("a client sent invalid HTTP").count();
     until(async || lines() > 0).await;
@@ -129,10 +129,10 @@ async fn garbage_sent_to_a_nodes_ports_changes_nothing() {
         for noise in [&[0xff; 100_000][..], b"PUT /api/v1/admin/pools/m HTTP/1.1\r\nhost: node\r\n\r\n{\"rps\": 1}"] {
             for port in [&peer, &http] {
                 let mut raw = RawConn::open(port).await.unwrap();
-                raw.pour(noise, 1).await;
+                raw.send_repeated(noise, 1).await;
                 // The peer may close the connection before it has read everything.
                 let _ = raw.finish().await;
-                raw.closed().await;
+                raw.read_until_closed().await;
             }
         }
     }

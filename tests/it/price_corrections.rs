@@ -38,7 +38,7 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
     }
     let at = usage_rows(&app.client, 4).await[0]["started_at"].as_u64().unwrap();
     let bill = tempfile::NamedTempFile::new().unwrap();
-    let day = store::format::moment(at)[..10].to_owned();
+    let day = store::format::rfc3339(at)[..10].to_owned();
     std::fs::write(
         &bill,
         format!("start_time,amount_value,quantity,line_item\n{},4.0,400.0,\"m-2026-01-01, input\"\n", at / 1_000_000),
@@ -89,8 +89,8 @@ async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
     let stores = Stores::start();
     let hook = Hook::start(&[500, 200]).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let month = Month::at(base::clock::wall_us() - store::usage::CLOSED_AFTER_US, &Calendar::utc()).unwrap();
-    let month = month.plus(-1, &Calendar::utc()).unwrap();
+    let month = Month::from_wall_us(base::clock::wall_us() - store::usage::CLOSED_AFTER_US, &Calendar::utc()).unwrap();
+    let month = month.add_months(-1, &Calendar::utc()).unwrap();
     let database = store::db::Database::open(&stores.postgres.url("gateway")).await.unwrap();
     database.prepare().await.unwrap();
     let call = "INSERT INTO usage_entries (request_id, status, incarnation, key_id, pool, model, provider, priority, reserved_tokens, prompt_tokens, \
@@ -103,7 +103,7 @@ async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
         .set("monthly_report.url", hook.url());
     let app = app.set("monthly_report.close", true).start().await.unwrap();
 
-    let sent: Value = serde_json::from_slice(&hook.called(2).await[1].body).unwrap();
+    let sent: Value = serde_json::from_slice(&hook.wait_calls(2).await[1].body).unwrap();
     assert_eq!(
         (&sent["what"], &sent["sums"][0]["tag"]),
         (&json!(format!("Spend for {month}: $12.50 across 1 request.")), &json!("=4711"))

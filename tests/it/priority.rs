@@ -12,7 +12,7 @@ async fn one_slot(policy: &str) -> (TestApp, crate::rig::Pending) {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.policy", policy);
     let app = app.set("scheduling.aging_quantum_ms", 0).script(Reply::tokens(1).held()).start().await.unwrap();
     let held = begin(&app.client, sized("m", "first", 100), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     (app, held)
 }
 
@@ -42,13 +42,13 @@ async fn int_001_a_high_priority_request_takes_the_next_of_ten_low_priority_slot
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
     let low = |name: String| begin_at(&app.client, 9, sized("m", &name, 100));
     let mut pending: Vec<_> = (0..10).map(|i| low(format!("low {i}"))).collect();
-    app.upstream.in_flight(10).await;
+    app.upstream.wait_in_flight(10).await;
     pending.extend((0..5).map(|i| low(format!("waiting {i}"))).collect::<Vec<_>>());
     waiting(&app.client, 5).await;
     pending.push(begin_at(&app.client, 0, sized("m", "high", 100)));
     waiting(&app.client, 6).await;
     app.upstream.release(1);
-    app.upstream.arrived(11).await;
+    app.upstream.wait_arrived(11).await;
     assert_eq!(served(&app.upstream)[10], "high");
     app.upstream.open();
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
@@ -116,7 +116,7 @@ async fn aging(quantum_ms: i64) -> TestApp {
 async fn p0_pri_002_low_priority_is_served_within_the_aging_bound_under_urgent_load() {
     let app = aging(100).await;
     let stream = Stream::begin(&app.client);
-    app.upstream.arrived(10).await;
+    app.upstream.wait_arrived(10).await;
     let low = begin_at(&app.client, 5, sized("m", "low", 100)).await.unwrap();
     assert_eq!(low.status, 200);
     // The request waits (5 - 1) quanta, and then for earlier priority-1 requests. The rest of the range allows for a
@@ -124,7 +124,7 @@ async fn p0_pri_002_low_priority_is_served_within_the_aging_bound_under_urgent_l
     let wait = low.queue_wait_ms();
     assert!((300.0..1_500.0).contains(&wait), "{wait} ms");
     let seen = app.upstream.stats().requests;
-    app.upstream.arrived(seen + 10).await;
+    app.upstream.wait_arrived(seen + 10).await;
     let metrics = app.client.metrics().await.unwrap();
     assert!(metrics.sum("tokligence_scheduling_starvation_prevented_total", &[]) >= 1.0);
     assert!(stream.end().await >= 20);
@@ -134,11 +134,11 @@ async fn p0_pri_002_low_priority_is_served_within_the_aging_bound_under_urgent_l
 async fn p0_pri_002_without_aging_the_same_request_starves_and_nothing_is_counted() {
     let app = aging(0).await;
     let stream = Stream::begin(&app.client);
-    app.upstream.arrived(10).await;
+    app.upstream.wait_arrived(10).await;
     let low = begin_at(&app.client, 5, sized("m", "low", 100));
     waiting_at(&app.client, 5).await;
     // This many requests take three times the bound of the test above.
-    app.upstream.arrived(app.upstream.stats().requests + 100).await;
+    app.upstream.wait_arrived(app.upstream.stats().requests + 100).await;
     assert!(!low.is_finished() && !served(&app.upstream).contains(&"low".to_owned()));
     stream.end().await;
     assert_eq!(low.await.unwrap().status, 200);
@@ -214,7 +214,7 @@ async fn without_priorities_requests_are_fifo_and_tenants_take_turns() {
     let app = app.set("scheduling.aging_quantum_ms", 20).script(Reply::tokens(1).held()).start().await.unwrap();
     let urgent = client_with(&app, json!({"name": "urgent", "tier": "internal", "priority_ceiling": 0})).await;
     let mut pending = vec![begin(&app.client, sized("m", "first", 100), &[])];
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     for (name, priority) in [("A", 9), ("B", 0), ("C", 4)] {
         pending.push(begin_at(&app.client, priority, sized("m", name, 100)));
         waiting(&app.client, pending.len() - 1).await;

@@ -4,7 +4,7 @@
 use crate::rig::{GATEWAYD, report, sized};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
-use support::{Allowance, Call, Cluster, ClusterBuilder, Pool, Reply, Script, Usage, clock};
+use support::{Call, Cluster, ClusterBuilder, Pool, ProviderLimits, Reply, Script, Usage, clock};
 
 /// The number of concurrent requests per node.
 const CLIENTS: usize = 12;
@@ -41,7 +41,7 @@ async fn load(cluster: &Cluster, ask: impl Fn(usize) -> Json) -> Vec<Call> {
     let busy = clients.enumerate().map(|(number, client)| {
         let ask = &ask;
         async move {
-            while clock::since(began) < LOAD {
+            while clock::elapsed_since(began) < LOAD {
                 let reply = client.chat(&ask(number)).await.unwrap();
                 assert_eq!(reply.status, 200, "{}", reply.json());
             }
@@ -61,8 +61,8 @@ fn share_of(calls: &[Call], per_sec: f64) -> (f64, f64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_use_a_providers_limit_and_rarely_exceed_it() {
-    let allowance = Allowance { requests_per_min: 2_400, begins_with_s: 2, ..Allowance::default() };
-    let cluster = three(Script::from(Reply::tokens(2)).allowing(allowance), |pool| pool).await;
+    let allowance = ProviderLimits { requests_per_min: 2_400, begins_with_s: 2, ..ProviderLimits::default() };
+    let cluster = three(Script::from(Reply::tokens(2)).with_limits(allowance), |pool| pool).await;
     let calls = load(&cluster, |number| sized("m", &format!("hello {number}"), 50)).await;
     hold(&calls, 40.0);
 }
@@ -71,10 +71,14 @@ async fn three_nodes_use_a_providers_limit_and_rarely_exceed_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_turns_use_the_limit_of_a_provider_that_excludes_cache_reads() {
     let each = 500;
-    let allowance =
-        Allowance { input_tokens_per_min: 600_000, input_tokens_each: each, begins_with_s: 2, ..Allowance::default() };
+    let allowance = ProviderLimits {
+        input_tokens_per_min: 600_000,
+        input_tokens_each: each,
+        begins_with_s: 2,
+        ..ProviderLimits::default()
+    };
     let usage = json!({ "prompt_tokens": each, "cache_read_input_tokens": 9 * each, "completion_tokens": 20 });
-    let script = Script::from(Reply::tokens(20).usage(Usage::Raw(usage))).allowing(allowance);
+    let script = Script::from(Reply::tokens(20).usage(Usage::Raw(usage))).with_limits(allowance);
     let cluster = three(script, |pool| pool.set("dialect", "anthropic")).await;
     let prompt = "word ".repeat(4_990);
     // Like an agent, the request specifies an output limit that it never reaches.
@@ -84,12 +88,12 @@ async fn agent_turns_use_the_limit_of_a_provider_that_excludes_cache_reads() {
 
 #[tokio::test]
 async fn a_provider_rejection_on_one_node_queues_requests_on_all_nodes() {
-    let cluster = three(Script::default().first(1, Reply::too_many(2)), |pool| pool).await;
+    let cluster = three(Script::default().first(1, Reply::rate_limited(2)), |pool| pool).await;
     let body = sized("m", "hello", 50);
     let ask = |node: usize| cluster.clients[node].chat(&body);
     let first = ask(0);
     let others = async {
-        cluster.upstream.ended(1).await;
+        cluster.upstream.wait_ended(1).await;
         // The other nodes learn about the rejection through the log, like any other entry.
         tokio::time::sleep(Duration::from_millis(300)).await;
         futures_util::future::join_all([1, 2, 1, 2].map(ask)).await

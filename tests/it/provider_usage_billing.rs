@@ -43,7 +43,7 @@ struct Bill {
 }
 
 /// Builds a bill in the Anthropic format. Source: platform.claude.com, Messages API reference and web search tool.
-fn of_claude(usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
+fn claude_bill(usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let text = json!({"type": "text", "text": "so"});
     let message = |content: Value, stop: Value, usage: &Value| {
         json!({"id": "msg_1", "type": "message", "role": "assistant", "model": "claude", "content": content,
@@ -68,7 +68,7 @@ fn of_claude(usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -
 }
 
 /// Builds a bill in the Chat Completions format. Source: developers.openai.com, prompt caching.
-fn of_chat(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
+fn chat_bill(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let chunk = |choices: Value, usage: &Value| {
         json!({"id": "chatcmpl-1", "object": "chat.completion.chunk", "created": 1, "model": "gpt", "service_tier": tier,
             "choices": choices, "usage": usage})
@@ -87,7 +87,7 @@ fn of_chat(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'stat
 }
 
 /// Builds a bill in the Responses format. Source: developers.openai.com, Responses API reference and file search.
-fn of_responses(items: &[Value], usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
+fn responses_bill(items: &[Value], usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let said = json!({"type": "message", "id": "msg_1", "status": "completed", "role": "assistant",
         "content": [{"type": "output_text", "text": "so", "annotations": []}]});
     let items: Vec<Value> = items.iter().cloned().chain([said]).collect();
@@ -111,7 +111,7 @@ fn of_responses(items: &[Value], usage: Value, booked: [u64; 3], incomplete: Opt
 }
 
 /// Builds a bill in the Gemini format. Source: ai.google.dev, URL context and grounding with Google Search.
-fn of_gemini(usage: Value, grounding: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
+fn gemini_bill(usage: Value, grounding: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let answer = |text: &str, more: Value| {
         let mut answer = json!({"candidates": [{"index": 0, "content": {"role": "model", "parts": [{"text": text}]}}],
             "modelVersion": "gemini-3-flash", "responseId": "r"});
@@ -147,20 +147,20 @@ fn bills() -> Vec<Bill> {
         "promptTokensDetails": [{"modality": "TEXT", "tokenCount": 27}]});
     vec![
         // 2,095 x 3,000 + 2,051 x 3,750 (cache writes) + 2,051 x 300 (cache reads) + 503 x 15,000.
-        of_claude(claude, [6_197, 503, 6_285_000 + 7_691_250 + 615_300 + 7_545_000], None),
+        claude_bill(claude, [6_197, 503, 6_285_000 + 7_691_250 + 615_300 + 7_545_000], None),
         // 105 x 3,000 + 7,345 x 3,750 + 7,123 x 300 + 6,039 x 15,000, and a search, which has no price here.
-        of_claude(searching, [14_573, 6_039, 315_000 + 27_543_750 + 2_136_900 + 90_585_000], Some("unpriced")),
+        claude_bill(searching, [14_573, 6_039, 315_000 + 27_543_750 + 2_136_900 + 90_585_000], Some("unpriced")),
         // 86 x 1,250 + 1,920 x 125 from the cache + 300 x 10,000.
-        of_chat(chat.clone(), "default", [2_006, 300, 107_500 + 240_000 + 3_000_000], None),
+        chat_bill(chat.clone(), "default", [2_006, 300, 107_500 + 240_000 + 3_000_000], None),
         // The same usage in another service tier, whose price is not configured here.
-        of_chat(chat, "priority", [2_006, 300, 107_500 + 240_000 + 3_000_000], Some("unpriced")),
+        chat_bill(chat, "priority", [2_006, 300, 107_500 + 240_000 + 3_000_000], Some("unpriced")),
         // 36 x 1,250 + 87 x 10,000.
-        of_responses(&[], responses(36, 87), [36, 87, 45_000 + 870_000], None),
+        responses_bill(&[], responses(36, 87), [36, 87, 45_000 + 870_000], None),
         // 18,307 x 1,250 + 348 x 10,000, and a file search.
-        of_responses(&[file_search], responses(18_307, 348), [18_307, 348, 22_883_750 + 3_480_000], Some("unpriced")),
+        responses_bill(&[file_search], responses(18_307, 348), [18_307, 348, 22_883_750 + 3_480_000], Some("unpriced")),
         // (27 + 10,309 tool tokens) x 300 + (45 + 31 reasoning tokens) x 2,500.
-        of_gemini(gemini.clone(), json!({}), [10_336, 76, 3_100_800 + 190_000], None),
-        of_gemini(gemini, json!({"webSearchQueries": ["rain"]}), [10_336, 76, 3_100_800 + 190_000], Some("unpriced")),
+        gemini_bill(gemini.clone(), json!({}), [10_336, 76, 3_100_800 + 190_000], None),
+        gemini_bill(gemini, json!({"webSearchQueries": ["rain"]}), [10_336, 76, 3_100_800 + 190_000], Some("unpriced")),
     ]
 }
 
@@ -290,7 +290,7 @@ async fn impossible_usage_is_charged_at_worst_case_flagged_and_reported_once_a_d
         assert_eq!(json!(booked), expected, "{said}");
     }
     // The webhook rejected the first delivery attempt.
-    let calls = tokio::time::timeout(PATIENCE, hook.called(2)).await.unwrap();
+    let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(2)).await.unwrap();
     let told: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
     assert_eq!(told[0], told[1]);
     let alert = ["type", "name", "pool", "charged_tokens"].map(|name| &told[0][name]);

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use std::net::TcpStream;
 use std::time::Duration;
 use support::client::chat_body;
-use support::{Act, ChatReply, ClusterBuilder, Reply, TestApp, TestAppBuilder, Upstream, clock};
+use support::{ChatReply, ClusterBuilder, Reply, ReplyAction, TestApp, TestAppBuilder, Upstream, clock};
 use toml::{Table, Value};
 
 /// Builds the configuration of one pool target from its name, upstream and weight.
@@ -98,10 +98,10 @@ async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target(
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]);
     let app = app.set("upstream.retry_budget_percent", 100).set("upstream.cancel_grace_ms", 10).start().await.unwrap();
     for (act, is_slow) in [
-        (Act::ErrorAfter { chunks: 0 }, false),
-        (Act::CutAfter { chunks: 0, reset: false }, false),
-        (Act::CutAfter { chunks: 0, reset: true }, false),
-        (Act::Answer, true),
+        (ReplyAction::ErrorAfter { chunks: 0 }, false),
+        (ReplyAction::CutAfter { chunks: 0, reset: false }, false),
+        (ReplyAction::CutAfter { chunks: 0, reset: true }, false),
+        (ReplyAction::Answer, true),
     ] {
         let what = format!("{act:?}");
         let before = (a.stats().requests, b.stats().requests);
@@ -126,7 +126,7 @@ async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target(
     }
     // When no target is left, the client gets an HTTP error status that SDKs retry.
     for upstream in [&a, &b] {
-        upstream.set(Reply { act: Act::ErrorAfter { chunks: 0 }, ..Reply::default() });
+        upstream.set(Reply { act: ReplyAction::ErrorAfter { chunks: 0 }, ..Reply::default() });
     }
     let reply = app.client.chat_stream(&hello()).await.unwrap();
     assert_eq!(reply.status, 500);
@@ -173,7 +173,7 @@ async fn failures_before_the_first_byte_fail_over_but_rejections_do_not() {
 }
 
 fn closed() -> Reply {
-    Reply { act: Act::Close, ..Reply::default() }
+    Reply { act: ReplyAction::Close, ..Reply::default() }
 }
 
 fn garbage() -> Reply {
@@ -197,7 +197,7 @@ async fn a_stream_is_not_retried_after_its_first_token_but_a_buffered_response_i
 
 #[tokio::test]
 async fn the_last_failure_is_returned_with_the_providers_retry_after() {
-    let (a, b) = a_and_b(Reply::status(503), Reply::too_many(7)).await;
+    let (a, b) = a_and_b(Reply::status(503), Reply::rate_limited(7)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     // With a longer timeout, the request would wait in the gateway until the provider accepts it.
     let reply = app.client.chat_with(&hello(), &[("x-tokligence-timeout-ms", "3000")]).await.unwrap();
@@ -317,14 +317,14 @@ async fn connect_first_byte_idle_and_total_timeouts_each_apply() {
     let told = |reply: &ChatReply| (reply.status, reply.error_code());
     let unreachable = app.client.chat(&chat_body("deaf", "x", 10)).await.unwrap();
     assert_eq!(told(&unreachable), (502, "upstream_unreachable".to_owned()));
-    assert!(unreachable.took() >= Duration::from_millis(150));
+    assert!(unreachable.elapsed() >= Duration::from_millis(150));
 
     app.upstream.set(Reply::hang());
     let silent = app.client.chat(&hello()).await.unwrap();
     assert_eq!(told(&silent), (504, "upstream_timeout".to_owned()));
-    assert!(silent.took() >= Duration::from_millis(300));
+    assert!(silent.elapsed() >= Duration::from_millis(300));
 
-    app.upstream.set(Reply { act: Act::HangAfter { chunks: 1 }, ..Reply::tokens(5) });
+    app.upstream.set(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(5) });
     let stalled = app.client.chat_stream(&hello()).await.unwrap();
     assert_eq!((stalled.status, &stalled.error().unwrap()["code"]), (200, &json!("upstream_timeout")));
 
@@ -378,7 +378,7 @@ async fn a_targets_limit_holds_across_the_cluster_without_rejections() {
             assert_eq!(reply.status, 200, "{:?}", reply.body);
         }
     }
-    let most = 10 + clock::since(began).as_secs() + 1;
+    let most = 10 + clock::elapsed_since(began).as_secs() + 1;
     let limited = a.stats().requests;
     let free = b.stats().requests;
     assert_eq!(limited + free, 60);
@@ -413,7 +413,7 @@ async fn an_upstream_behind_tls_may_choose_http_2() {
 #[tokio::test]
 async fn a_rejected_provider_key_is_an_operator_error_not_a_client_error() {
     let said = Reply {
-        act: Act::Status {
+        act: ReplyAction::Status {
             status: 401,
             body: Some(r#"{"error":{"message":"Incorrect API key provided: sk-up-1"}}"#.into()),
         },

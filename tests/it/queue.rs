@@ -8,7 +8,7 @@ use support::{Reply, TestApp, TestAppBuilder};
 async fn taken(app: TestAppBuilder) -> (TestApp, Pending) {
     let app = app.pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let held = begin(&app.client, sized("m", "held", 100), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     (app, held)
 }
 
@@ -22,7 +22,7 @@ async fn a_full_queue_rejects_immediately_and_each_priority_has_its_own_queue() 
     waiting(&app.client, 2).await;
     let refused = begin_at(&app.client, 5, sized("m", "third", 100)).await.unwrap();
     assert_told_to_wait(&refused);
-    assert!(refused.took() < Duration::from_secs(1), "{:?}", refused.took());
+    assert!(refused.elapsed() < Duration::from_secs(1), "{:?}", refused.elapsed());
     assert_eq!(refused.queue_wait_ms(), 0.0);
     pending.push(begin_at(&app.client, 6, sized("m", "another priority", 100)));
     waiting(&app.client, 3).await;
@@ -37,7 +37,7 @@ async fn a_queue_timeout_returns_retry_after() {
     let refused = app.client.chat(&sized("m", "queued", 100)).await.unwrap();
     assert_told_to_wait(&refused);
     assert!((300.0..3_000.0).contains(&refused.queue_wait_ms()), "{} ms", refused.queue_wait_ms());
-    assert!(refused.took() >= Duration::from_millis(300));
+    assert!(refused.elapsed() >= Duration::from_millis(300));
     waiting(&app.client, 0).await;
     app.upstream.open();
     assert_eq!(held.await.unwrap().status, 200);
@@ -52,7 +52,7 @@ async fn a_request_bounds_its_own_wait() {
         let headers = [("x-tokligence-timeout-ms", millis.to_string())];
         let refused = begin(&app.client, sized("m", "queued", 100), &headers).await.unwrap();
         assert_told_to_wait(&refused);
-        let took = refused.took();
+        let took = refused.elapsed();
         assert!((Duration::from_millis(least)..Duration::from_millis(most)).contains(&took), "{millis}: {took:?}");
     }
     // No request waits longer than the configuration allows, whatever timeout it specifies.
@@ -129,7 +129,7 @@ async fn a_client_that_disconnects_as_it_is_admitted_leaks_no_permit() {
         waiting(&app.client, 1).await;
         let ended = app.upstream.stats().ended;
         app.upstream.release(1);
-        app.upstream.ended(ended + 1).await;
+        app.upstream.wait_ended(ended + 1).await;
         // The client disconnects shortly before, at, or shortly after the moment of its admission.
         for _ in 0..20 * i {
             tokio::task::yield_now().await;
@@ -138,7 +138,7 @@ async fn a_client_that_disconnects_as_it_is_admitted_leaks_no_permit() {
         assert_eq!(held.await.unwrap().status, 200);
         idle(&app.client).await;
         held = begin(&app.client, sized("m", "held", 100), &[]);
-        app.upstream.in_flight(1).await;
+        app.upstream.wait_in_flight(1).await;
     }
     app.upstream.open();
     assert_eq!(held.await.unwrap().status, 200);

@@ -27,7 +27,7 @@ async fn a_lagging_follower_does_not_reject_a_request_that_the_leader_has_quota_
     cluster.mute(follower, false);
     adjust(leader, -150).await;
     let first = begin(&client(leader), sized("m", "first", 100), &[]);
-    cluster.upstream.in_flight(1).await;
+    cluster.upstream.wait_in_flight(1).await;
 
     // The first request reserves 100 tokens and will use 10, so the second has to wait for it.
     let second = begin(&client(follower), sized("m", "second", 100), &[]);

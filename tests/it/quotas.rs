@@ -124,7 +124,7 @@ async fn a_signed_webhook_is_sent_once_per_level_and_retried_until_delivered() {
     for _ in 0..10 {
         assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
     }
-    let calls = tokio::time::timeout(PATIENCE, hook.called(5)).await.unwrap();
+    let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(5)).await.unwrap();
     let told: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
     let percents: Vec<_> = told.iter().map(|alert| alert["percent"].as_u64().unwrap()).collect();
     // The webhook rejected the first alert twice.
@@ -155,7 +155,7 @@ async fn a_rejecting_quota_is_reported_as_exhausted_despite_a_small_remainder() 
     for _ in 0..3 {
         assert_eq!(client.chat(&sized("m", "x", 700)).await.unwrap().status, 429);
     }
-    let calls = tokio::time::timeout(PATIENCE, hook.called(1)).await.unwrap();
+    let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(1)).await.unwrap();
     let told: Value = serde_json::from_slice(&calls[0].body).unwrap();
     assert_eq!((&told["percent"], &told["used"], &told["limit"]), (&json!(100), &json!(700), &json!(1_000)));
     // Check that no second alert follows.
@@ -202,7 +202,7 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     let client = client_with(&app, json!({ "name": "app", "budget_nano_usd": 100_000_000 })).await;
     let ask = async || client.chat(&sized("m", "x", 60)).await.unwrap().status;
     until(async || ask().await == 429).await;
-    let soon = |seconds: u64| store::format::moment(base::clock::wall_us() + seconds * 1_000_000);
+    let soon = |seconds: u64| store::format::rfc3339(base::clock::wall_us() + seconds * 1_000_000);
     let give = async |amount: &str, until: &str| {
         done(&app, &["quota", "extra", "key:app", "--extra-usd", amount, "--until", until]).await
     };

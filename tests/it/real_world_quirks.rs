@@ -5,7 +5,7 @@ use crate::providers::{a_and_b, hello, provider, target, to};
 use crate::rig::{app, idle, usage_rows};
 use reqwest::Method;
 use serde_json::json;
-use support::upstream::Act;
+use support::upstream::ReplyAction;
 use support::{Reply, Upstream};
 use toml::Value;
 
@@ -41,7 +41,7 @@ async fn an_error_in_a_200_response_fails_over_to_the_next_target_or_fallback() 
 #[tokio::test]
 async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_immediately() {
     let words = r#"{"error": {"message": "You exceeded your current quota.", "type": "insufficient_quota", "code": "insufficient_quota"}}"#;
-    let spent = || Reply { act: Act::Status { status: 429, body: Some(words.to_owned()) }, ..Reply::default() };
+    let spent = || Reply { act: ReplyAction::Status { status: 429, body: Some(words.to_owned()) }, ..Reply::default() };
     let (a, b) = a_and_b(spent(), Reply::tokens(1)).await;
     let targets = vec![target("a", &a, 1), target("b", &b, 1)];
     let alone = Upstream::start().await;
@@ -122,7 +122,7 @@ async fn browser_requests_are_allowed_and_agents_learn_when_websockets_are_unsup
 async fn an_interrupted_array_stream_is_valid_json_ending_with_the_error() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let asked = json!({"contents": [{"parts": [{"text": "hello"}]}], "generationConfig": {"maxOutputTokens": 9}});
-    for act in [Act::ErrorAfter { chunks: 2 }, Act::CutAfter { chunks: 2, reset: false }] {
+    for act in [ReplyAction::ErrorAfter { chunks: 2 }, ReplyAction::CutAfter { chunks: 2, reset: false }] {
         app.upstream.set(Reply { act: act.clone(), ..Reply::tokens(5) });
         let path = "/v1beta/models/m:streamGenerateContent";
         let said = app.client.send(app.client.request(Method::POST, path).json(&asked)).await.unwrap();

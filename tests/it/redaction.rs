@@ -5,7 +5,7 @@ use crate::rig::app;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::client::chat_body;
-use support::{Act, Hook, PostgresServer, Reply, TestApp};
+use support::{Hook, PostgresServer, Reply, ReplyAction, TestApp};
 
 /// Every secret in these tests contains this text.
 const SECRET: &str = "hunter2";
@@ -129,7 +129,7 @@ async fn model_tests_are_audited_and_provider_errors_contain_no_secrets() {
     let add = ["model", "add", "new", "--url", &url, "--set", "api_key=sk-hunter2/key"];
     let respond = |status: u16, message: &str| {
         let body = format!(r#"{{"error":{{"message":"{message}"}}}}"#);
-        app.upstream.set(Reply { act: Act::Status { status, body: Some(body) }, ..Reply::default() });
+        app.upstream.set(Reply { act: ReplyAction::Status { status, body: Some(body) }, ..Reply::default() });
     };
     // Some providers report errors with status 200, and JSON can escape any character.
     for status in [401, 200] {
@@ -174,7 +174,7 @@ async fn the_bedrock_api_key_is_not_sent_to_the_bucket() {
     let upload =
         app.client.request(Method::POST, "/v1/files").header("content-type", "multipart/form-data; boundary=b");
     assert_eq!(app.client.send(upload.body(form)).await.unwrap().status, 200);
-    for call in bucket.called(1).await {
+    for call in bucket.wait_calls(1).await {
         assert!(call.headers["authorization"].starts_with("AWS4-HMAC-SHA256 Credential=made-up-id/"), "{call:?}");
     }
 }

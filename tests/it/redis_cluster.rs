@@ -45,7 +45,7 @@ async fn keys_are_cached_on_all_cluster_servers_across_failovers_and_crashes() {
     assert!(masters.len() == 3 && masters.iter().all(|(_, keys)| *keys > 0), "{masters:?}");
 
     // The server that has a third of the keys now redirects to another server.
-    cluster.replace(masters[0].0).unwrap();
+    cluster.fail_over(masters[0].0).unwrap();
     until(async || all_are_cached(&app, &keys).await).await;
 
     // A master crashes, and its replica takes over after a while. Until then, lookups go to the database.
@@ -67,7 +67,7 @@ async fn keys_are_cached_on_all_cluster_servers_across_failovers_and_crashes() {
 #[tokio::test]
 async fn cluster_servers_are_discovered_from_one_seed() {
     let cluster = RedisCluster::start().unwrap();
-    let (app, keys) = started(cluster.url_of(4)).await;
+    let (app, keys) = started(cluster.server_url(4)).await;
     until(async || all_are_cached(&app, &keys).await).await;
     assert!(cluster.masters().unwrap().iter().all(|(_, keys)| *keys > 0));
 }

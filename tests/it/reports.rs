@@ -26,7 +26,7 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
         assert!(ran.status.success(), "{words:?}: {}", said(&ran));
         serde_json::from_slice::<Value>(&ran.stdout).unwrap()["sums"].as_array().unwrap().clone()
     };
-    let today: String = store::format::moment(base::clock::wall_us()).chars().take(10).collect();
+    let today: String = store::format::rfc3339(base::clock::wall_us()).chars().take(10).collect();
     let month = &today[..7];
 
     let rows = read(&["--by", "month,team,model", "--month", month]).await;

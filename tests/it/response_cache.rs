@@ -8,7 +8,7 @@ use crate::rig::{GATEWAYD, app, client_with, idle, row_of};
 use crate::user_management::done;
 use serde_json::{Value, json};
 use support::client::chat_body;
-use support::upstream::Act;
+use support::upstream::ReplyAction;
 use support::{ChatReply, ClusterBuilder, GatewayClient, Reply};
 
 fn outcome(reply: &ChatReply) -> String {
@@ -112,9 +112,9 @@ async fn inputs_that_affect_a_response_change_the_cache_key_and_failures_are_not
 
     let streamed = chat_body("m", "stream", 9);
     for act in [
-        Act::Status { status: 500, body: None },
-        Act::ErrorAfter { chunks: 2 },
-        Act::CutAfter { chunks: 2, reset: false },
+        ReplyAction::Status { status: 500, body: None },
+        ReplyAction::ErrorAfter { chunks: 2 },
+        ReplyAction::CutAfter { chunks: 2, reset: false },
     ] {
         app.upstream.set(Reply { act, ..Reply::tokens(5) });
         assert_eq!(client.chat_stream(&streamed).await.unwrap().header("x-tokligence-cache"), "miss");

@@ -56,7 +56,7 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_with_every_store_down() {
     let served = clients.iter().map(|client| async move {
         let mut last = Duration::ZERO;
         loop {
-            let sent = clock::since(began_us);
+            let sent = clock::elapsed_since(began_us);
             if ask(client).await.status == 401 {
                 return last;
             }
@@ -89,7 +89,7 @@ async fn a_partitioned_node_rejects_a_revoked_key_after_its_lease_even_without_l
     assert_eq!(status, 200, "{body}");
     let mut last = Duration::ZERO;
     let refused = loop {
-        let sent = clock::since(began_us);
+        let sent = clock::elapsed_since(began_us);
         let reply = ask(&client).await;
         if reply.status != 200 {
             break reply;
@@ -108,7 +108,7 @@ async fn a_partitioned_node_rejects_a_revoked_key_after_its_lease_even_without_l
     until(async || ask(&cluster.clients[cut]).await.status == 200).await;
     let back_us = clock::boot_us();
     while ask(&client).await.status != 401 {
-        assert!(clock::since(back_us) < REVOKED_MAX + load.worst(), "a revoked key is served again");
+        assert!(clock::elapsed_since(back_us) < REVOKED_MAX + load.worst(), "a revoked key is served again");
     }
 }
 

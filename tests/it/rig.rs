@@ -170,7 +170,7 @@ impl Lateness {
             loop {
                 let began_us = clock::boot_us();
                 tokio::time::sleep(STEP).await;
-                let late = clock::since(began_us).saturating_sub(STEP);
+                let late = clock::elapsed_since(began_us).saturating_sub(STEP);
                 seen.fetch_max(u64::try_from(late.as_micros()).unwrap(), Ordering::Relaxed);
             }
         });

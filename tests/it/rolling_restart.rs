@@ -8,7 +8,7 @@ use support::{Balancer, Cluster, ClusterBuilder, GatewayClient, Reply, clock};
 
 /// The results that the clients observed.
 #[derive(Debug, Default)]
-struct Seen {
+struct ClientResults {
     over: AtomicBool,
     served: AtomicU64,
     longest_us: AtomicU64,
@@ -17,7 +17,7 @@ struct Seen {
 
 /// Sends requests one after another until the test is over. Streams reuse their connections, and other requests each
 /// open a new connection.
-async fn call(client: GatewayClient, streams: bool, seen: Arc<Seen>) {
+async fn call(client: GatewayClient, streams: bool, seen: Arc<ClientResults>) {
     while !seen.over.load(Ordering::Relaxed) {
         let began_us = clock::boot_us();
         match one(&client, streams).await {
@@ -47,8 +47,8 @@ async fn restart(cluster: &mut Cluster, balancer: &Balancer, node: usize) {
     process.sigterm().unwrap();
     assert_eq!(process.wait_exit(PATIENCE).await.unwrap().code(), Some(0), "{}", process.log());
     cluster.restart(node).await.unwrap();
-    balancer.point(node - 1, cluster.nodes[node - 1].address().parse().unwrap());
-    assert!(balancer.ready(node - 1, true, PATIENCE).await);
+    balancer.set_address(node - 1, cluster.nodes[node - 1].address().parse().unwrap());
+    assert!(balancer.wait_readiness(node - 1, true, PATIENCE).await);
     cluster.leader().await.unwrap();
 }
 
@@ -63,9 +63,9 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let addresses = cluster.nodes.iter().map(|node| node.address().parse().unwrap());
     let balancer = Balancer::start(addresses).await.unwrap();
     for at in 0..3 {
-        assert!(balancer.ready(at, true, PATIENCE).await);
+        assert!(balancer.wait_readiness(at, true, PATIENCE).await);
     }
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(ClientResults::default());
     let key = cluster.clients[0].key().to_owned();
     let callers = (0..12).map(|at| {
         let client = GatewayClient::new(&balancer.base_url(), &key, "");
@@ -88,12 +88,12 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let longest_us = seen.longest_us.load(Ordering::Relaxed);
     report(&format!(
         "{served} requests in {:.1} s while all nodes restarted, the longest took {} ms",
-        clock::since(began_us).as_secs_f64(),
+        clock::elapsed_since(began_us).as_secs_f64(),
         longest_us / 1_000
     ));
     let failed = seen.failed.lock().unwrap();
     assert!(failed.is_empty(), "{} failed of {served}: {:?}", failed.len(), &failed[..failed.len().min(5)]);
-    assert!(balancer.given().iter().all(|&given| given > 0), "{:?}", balancer.given());
+    assert!(balancer.connection_counts().iter().all(|&given| given > 0), "{:?}", balancer.connection_counts());
     let handed_over =
         cluster.nodes.iter().all(|node| !node.log().contains("leadership; the other nodes will elect a new leader"));
     assert!(handed_over, "a leader that stops hands over");

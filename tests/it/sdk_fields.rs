@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const FATES: [&str; 5] = ["carried", "mapped", "dropped", "left out", "refused"];
+const FATES: [&str; 5] = ["carried", "mapped", "dropped", "omitted", "rejected"];
 
 fn text(path: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();

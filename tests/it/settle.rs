@@ -3,7 +3,7 @@
 use crate::rig::{PATIENCE, app, begin, client_with, idle, prompt_tokens, report, row_of, sized, waiting};
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{Act, GatewayClient, Reply, Script, TestApp, Usage, clock};
+use support::{GatewayClient, Reply, ReplyAction, Script, TestApp, Usage, clock};
 
 const BURST: u64 = 2_000;
 
@@ -39,7 +39,7 @@ async fn a_mid_stream_disconnect_closes_the_upstream_and_releases_the_permit() {
     let closed_us = app.upstream.calls()[0].closed_early_at.unwrap();
     assert!(closed_us - left_us < 1_000_000, "closed after {} us", closed_us - left_us);
 
-    app.upstream.arrived(2).await;
+    app.upstream.wait_arrived(2).await;
     app.upstream.set(Reply::tokens(1));
     let reply = queued.await.unwrap();
     assert_eq!(reply.status, 200);
@@ -71,7 +71,7 @@ async fn an_interrupted_response_is_charged_at_most_its_allowance() {
 async fn a_disconnect_before_the_response_closes_the_upstream_and_is_charged_in_full() {
     let app = tight(Reply::tokens(1).held()).await;
     let gone = begin(&app.client, sized("m", "gone", 700), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     gone.abort();
     app.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
     let rows = crate::rig::usage_rows(&app.client, 1).await;
@@ -99,7 +99,7 @@ fn wrongs() -> Vec<Wrong> {
         // This case is first, so that it runs on a connection that was not idle before.
         wrong(
             "closed",
-            Reply { act: Act::Close, ..Reply::default() },
+            Reply { act: ReplyAction::Close, ..Reply::default() },
             false,
             (502, Some("upstream_broken")),
             "cut",
@@ -111,7 +111,7 @@ fn wrongs() -> Vec<Wrong> {
         wrong("stream, cut", Reply::cut_after(4), true, (200, Some("upstream_broken")), "cut", prompt + 20),
         wrong(
             "stream, reset",
-            Reply { act: Act::CutAfter { chunks: 0, reset: true }, chunk_delay_ms: 1, ..Reply::default() },
+            Reply { act: ReplyAction::CutAfter { chunks: 0, reset: true }, chunk_delay_ms: 1, ..Reply::default() },
             true,
             (200, Some("upstream_broken")),
             "cut",
@@ -141,7 +141,7 @@ fn wrongs() -> Vec<Wrong> {
         ),
         wrong(
             "stream, error inside",
-            Reply { act: Act::ErrorAfter { chunks: 2 }, ..honest() },
+            Reply { act: ReplyAction::ErrorAfter { chunks: 2 }, ..honest() },
             true,
             (200, Some("server_error")),
             "cut",
@@ -230,8 +230,8 @@ async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_r
     let slow = || Reply { chunk_delay_ms: 2, ..Reply::tokens(10) };
     let script = Script::from(Reply::tokens(5).prompt_tokens(20))
         .on_body("slow ", slow())
-        .on_body("cut ", Reply { act: Act::CutAfter { chunks: 2, reset: false }, ..slow() })
-        .on_body("close ", Reply { act: Act::Close, ..Reply::default() })
+        .on_body("cut ", Reply { act: ReplyAction::CutAfter { chunks: 2, reset: false }, ..slow() })
+        .on_body("close ", Reply { act: ReplyAction::Close, ..Reply::default() })
         .on_body("hang ", Reply::hang())
         .on_body("liar ", slow().usage(Usage::Off(300)));
     let pool =
@@ -247,12 +247,12 @@ async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_r
     }
     idle(&app.client).await;
     assert!(app.upstream.stats().peak_in_flight <= 6, "{:?}", app.upstream.stats());
-    assert_eq!(app.upstream.in_flight(0).await.in_flight, 0);
+    assert_eq!(app.upstream.wait_in_flight(0).await.in_flight, 0);
 
     // The key's own permits are intact: eight requests may arrive concurrently, and six of them run.
     app.upstream.set(Reply::tokens(1).held_at("after"));
     let eight: Vec<_> = (0..8).map(|i| begin(&client, sized("m", &format!("after {i}"), 50), &[])).collect();
-    app.upstream.in_flight(6).await;
+    app.upstream.wait_in_flight(6).await;
     waiting(&app.client, 2).await;
     app.upstream.open_at("after");
     assert!(crate::rig::replies(eight).await.iter().all(|reply| reply.status == 200));

@@ -67,7 +67,7 @@ async fn used_up(
         tokio::spawn(async move { while ask(&client).await.is_ok_and(|reply| reply.status == 200) {} })
     });
     let senders: Vec<_> = senders.collect();
-    cluster.upstream.arrived(ROOM / 2).await;
+    cluster.upstream.wait_arrived(ROOM / 2).await;
     harm(&mut cluster, struck).await;
     let harmed = clock::boot_us();
     let others = senders.into_iter().enumerate().filter(|(at, _)| at % 3 + 1 != struck);
@@ -76,7 +76,7 @@ async fn used_up(
     }
     let before = cluster.upstream.stats().requests;
     assert!(before <= ROOM, "{before} of {ROOM}");
-    while clock::since(harmed) < Duration::from_secs(3) {
+    while clock::elapsed_since(harmed) < Duration::from_secs(3) {
         assert_eq!(ask(&clients[leader - 1]).await.unwrap().status, 429);
     }
     heal(&mut cluster, struck).await;

@@ -87,7 +87,7 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
         .set("identity.snapshot_refresh_ms", 5_000)
         .set("cluster.snapshot_entries", 2_000)
         .set("usage.journal_keep_mb", 4)
-        .lean();
+        .counters_only();
     let mut cluster = builder.start().await.unwrap();
     let key = async |cluster: &Cluster, name: String| {
         let fields = json!({ "name": name, "tokens_per_day": 1_000_000_000, "session_tokens": 1_000_000, "sessions_per_day": 1_000_000 });

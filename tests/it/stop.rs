@@ -27,7 +27,7 @@ async fn busy() -> Busy {
     let gateway = builder.start().await.unwrap();
     let client = GatewayClient::new(&gateway.base_url(), &gateway.key().unwrap(), "");
     let request = tokio::spawn(async move { client.chat(&chat_body("held", "hello", 8)).await });
-    upstream.arrived(1).await;
+    upstream.wait_arrived(1).await;
     Busy { upstream, gateway, request, _dir: dir }
 }
 

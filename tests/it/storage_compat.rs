@@ -11,7 +11,8 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 use support::client::chat_body;
 use support::{
-    Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, PostgresServer, RedisServer, Reply, Stored, Upstream,
+    Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, PostgresServer, RedisServer, Reply, StorageFixture,
+    Upstream,
 };
 
 const ADMIN_KEY: &str = "adm_stored-0123456789abcdef0123456789abcdef";
@@ -183,7 +184,7 @@ async fn record(binary: &str, to: &Path) {
         tokio::spawn(async move { client.chat(&chat_body("slow", "never answered", 500)).await.map(drop) })
     });
     let hanging: Vec<_> = hanging.collect();
-    upstream.arrived(3).await;
+    upstream.wait_arrived(3).await;
     for name in ["app", "lent"] {
         serve(&with(&admin, &keys, name), 40).await;
     }
@@ -260,7 +261,7 @@ async fn is_all_there(client: &GatewayClient, then: &Value) {
     assert_eq!(response.json()["output"], then["again"]["response"]["output"]);
 }
 
-fn then(stored: &Stored, name: &str) -> Value {
+fn then(stored: &StorageFixture, name: &str) -> Value {
     serde_json::from_str(&stored.text(name).unwrap()).unwrap()
 }
 
@@ -271,7 +272,7 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
         record(&binary, &folder).await;
         record_stores(&binary, &folder).await;
     }
-    for stored in Stored::all().unwrap() {
+    for stored in StorageFixture::all().unwrap() {
         let then = then(&stored, "seen.json");
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
@@ -287,7 +288,7 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
 
 #[tokio::test]
 async fn a_backup_of_an_earlier_build_is_restored() {
-    for stored in Stored::all().unwrap() {
+    for stored in StorageFixture::all().unwrap() {
         let then = then(&stored, "seen.json");
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
@@ -312,7 +313,7 @@ async fn a_backup_of_an_earlier_build_is_restored() {
 #[tokio::test]
 async fn a_postgres_database_from_an_earlier_build_migrates_without_loss() {
     let server = PostgresServer::start().unwrap();
-    for (number, stored) in Stored::all().unwrap().into_iter().enumerate() {
+    for (number, stored) in StorageFixture::all().unwrap().into_iter().enumerate() {
         let name = format!("stored{number}");
         let url = server.create(&name).unwrap();
         server.restore(&name, &stored.text("postgres.sql").unwrap()).unwrap();

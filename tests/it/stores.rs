@@ -251,7 +251,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
     for _ in 0..16 {
         let reply = ask(&limited).await;
         assert_eq!(reply.status, 200);
-        usual = usual.max(reply.took());
+        usual = usual.max(reply.elapsed());
         spent += 30;
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
@@ -275,7 +275,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
             // Listing keys requires the database, so the request fails immediately while the database is unavailable.
             let asked_us = clock::boot_us();
             assert_eq!(app.client.admin(Method::GET, "/keys", None).await.unwrap().0, 503, "{what}");
-            slowest_admin = slowest_admin.max(clock::since(asked_us));
+            slowest_admin = slowest_admin.max(clock::elapsed_since(asked_us));
         }
         for _ in 0..8 {
             let reply = ask(&limited).await;
@@ -285,7 +285,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
                 (200, &*(3_000 - spent).to_string()),
                 "{what}"
             );
-            slowest = slowest.max(reply.took());
+            slowest = slowest.max(reply.elapsed());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         match (postgres, kill) {
@@ -300,7 +300,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
         }
         let began_us = clock::boot_us();
         let fresh = healed(&app, what).await;
-        slowest_to_heal = slowest_to_heal.max(clock::since(began_us));
+        slowest_to_heal = slowest_to_heal.max(clock::elapsed_since(began_us));
         assert!(slowest_to_heal < HEALED_MAX, "{what} healed in {slowest_to_heal:?}");
         assert_eq!(ask(&fresh).await.status, 200, "{what}");
     }
@@ -338,7 +338,7 @@ async fn healed(app: &TestApp, what: &str) -> GatewayClient {
 async fn heals(client: &GatewayClient) {
     let began_us = clock::boot_us();
     while ask(client).await.status != 200 {
-        assert!(clock::since(began_us) < HEALED_MAX, "not healed");
+        assert!(clock::elapsed_since(began_us) < HEALED_MAX, "not healed");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -356,7 +356,7 @@ async fn after_restoring_an_older_dump_newer_keys_get_401_and_revocations_persis
     stores.postgres.restore("gateway", &dump).unwrap();
     let began_us = clock::boot_us();
     while ask(&since).await.status != 401 {
-        assert!(clock::since(began_us) < HEALED_MAX, "a key that no store knows is still served");
+        assert!(clock::elapsed_since(began_us) < HEALED_MAX, "a key that no store knows is still served");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let alive =
@@ -399,7 +399,7 @@ async fn a_node_with_known_keys_starts_while_its_database_is_read_only() {
 async fn a_node_with_known_keys_starts_with_a_wrong_database_password() {
     let server = support::PostgresServer::start().unwrap();
     server.create("gateway").unwrap();
-    let url = server.own("gateway", "app", "first-password").unwrap();
+    let url = server.set_owner("gateway", "app", "first-password").unwrap();
     let app = crate::rig::app().pool("m", |pool| pool).set("identity.database_url", url);
     let mut app = app.set("identity.snapshot_refresh_ms", 100).start().await.unwrap();
     assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);

@@ -8,7 +8,7 @@ use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::clock::boot_us;
-use support::{Act, Reply, Script, TestApp};
+use support::{Reply, ReplyAction, Script, TestApp};
 
 /// Pairs of client and upstream API formats: one passthrough, and translations for each format.
 const PAIRS: [(&str, &str); 5] = [
@@ -72,7 +72,7 @@ async fn words(response: &mut Response, count: usize) -> bool {
 
 #[tokio::test]
 async fn an_event_is_forwarded_before_the_next_one_arrives() {
-    let app = start(Reply { act: Act::HangAfter { chunks: 1 }, ..Reply::tokens(9) }).await;
+    let app = start(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(9) }).await;
     for (client, upstream) in PAIRS {
         let mut response = open(&app, client, upstream, 50).await;
         let came = tokio::time::timeout(PATIENCE, words(&mut response, 1)).await;
@@ -110,7 +110,7 @@ async fn a_client_disconnect_closes_the_upstream_immediately() {
             assert!(words(&mut response, 2).await);
             let gone = boot_us();
             drop(response);
-            app.upstream.ended(1).await;
+            app.upstream.wait_ended(1).await;
             let closed = app.upstream.calls()[0].closed_early_at.expect("the upstream was closed early");
             least = least.min(closed.saturating_sub(gone));
             if least < GONE_MAX_US {
@@ -129,12 +129,12 @@ async fn a_client_that_does_not_read_applies_backpressure_to_the_upstream() {
         app.upstream.clear();
         let rss = app.gateway.rss_kb().unwrap();
         let response = open(&app, client, upstream, 400_000).await;
-        let ended = tokio::time::timeout(Duration::from_millis(1_500), app.upstream.ended(1)).await;
+        let ended = tokio::time::timeout(Duration::from_millis(1_500), app.upstream.wait_ended(1)).await;
         assert!(ended.is_err(), "{client} {upstream}: the upstream could write all of it");
         let grown = app.gateway.rss_kb().unwrap().saturating_sub(rss);
         assert!(grown < 24_000, "{client} {upstream}: {grown} kB");
         drop(response);
-        app.upstream.ended(1).await;
+        app.upstream.wait_ended(1).await;
     }
 }
 

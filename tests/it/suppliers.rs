@@ -20,13 +20,13 @@ async fn a_supplier_is_tested_against_its_declared_reference() {
     standard.upstream.set(right.clone());
     honest.upstream.set(right);
     greedy.upstream.set(Reply::tokens(30).prompt_tokens(150));
-    let trials = async |seller: &Seller| of(&market, seller).await["trials"].clone();
+    let trials = async |seller: &Seller| listed_offer(&market, seller).await["trials"].clone();
     // Check that no trial runs during this time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(trials(&honest).await, Value::Null, "nobody pays for trials yet");
 
     let credit = json!({ "user_id": "trials", "usd": 900, "reference": "trials" });
-    market.ask("POST", "/admin/credit", None, credit).await.unwrap();
+    market.request("POST", "/admin/credit", None, credit).await.unwrap();
     let is_compared = async |seller: &Seller| trials(seller).await["compared"].as_u64().is_some_and(|count| count >= 5);
     until(async || is_compared(&honest).await && is_compared(&greedy).await).await;
     let honest_ones = trials(&honest).await;
@@ -37,18 +37,22 @@ async fn a_supplier_is_tested_against_its_declared_reference() {
     assert_eq!(honest_ones["prompt_tokens"], honest_ones["reference_prompt_tokens"]);
     assert_eq!(count(&greedy_ones, "same_tool_calls"), 0, "{greedy_ones}");
     assert_eq!(count(&greedy_ones, "prompt_tokens") * 2, count(&greedy_ones, "reference_prompt_tokens") * 3);
-    assert_eq!(of(&market, &honest).await["health"]["success_rate"], 1.0, "five trials count until buyers say more");
+    assert_eq!(
+        listed_offer(&market, &honest).await["health"]["success_rate"],
+        1.0,
+        "five trials count until buyers say more"
+    );
 
     // Trials are paid for like any other request.
-    let paid = async || market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
+    let paid = async || market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
     until(async || paid().await["commission_nano_usd"].as_u64().unwrap() > 0).await;
     let books = paid().await;
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
 }
 
 /// Returns a seller's offer as the marketplace lists it.
-async fn of(market: &MarketplaceProcess, seller: &Seller) -> Value {
-    let services = market.ask("GET", "/services", None, Value::Null).await.unwrap()["services"].clone();
+async fn listed_offer(market: &MarketplaceProcess, seller: &Seller) -> Value {
+    let services = market.request("GET", "/services", None, Value::Null).await.unwrap()["services"].clone();
     let endpoint = seller.gateway.base_url();
     services.as_array().unwrap().iter().find(|service| service["endpoint"] == endpoint.as_str()).unwrap().clone()
 }
@@ -58,7 +62,7 @@ async fn a_response_interrupted_by_the_client_is_paid_for_as_far_as_it_was_read(
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::beside(&market, "seller", 8.0, 8, "").await;
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 0).await;
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     for client in &cluster.clients {
@@ -88,7 +92,7 @@ async fn other_targets_serve_a_model_once_the_daily_supplier_limit_is_reached() 
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::beside(&market, "seller", 8.0, 8, "").await;
-    let recorder = Recorder::to(market.address()).await.unwrap();
+    let recorder = Recorder::start(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 2).await;
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     served(&cluster.clients[0], "first").await;

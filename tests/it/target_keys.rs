@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::process::{Output, Stdio};
 use std::sync::{Arc, Mutex};
 use support::client::chat_body;
-use support::{Authority, ClusterBuilder, GatewayClient, GatewayProcess};
+use support::{ClusterBuilder, GatewayClient, GatewayProcess, TestCa};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -115,7 +115,7 @@ async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones(
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("m", |pool| pool.set("api_key", ONE))
         .set("provider.local.m.base_url", provider.url.clone())
-        .mutual_tls(Authority::new().unwrap())
+        .mutual_tls(TestCa::new().unwrap())
         .start()
         .await
         .unwrap();

@@ -27,7 +27,7 @@ async fn an_opted_in_cluster_sends_one_report_that_matches_the_preview() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("telemetry.enabled", true);
     let mut cluster =
         cluster.set("telemetry.consent", "1").set("telemetry.base_url", hook.url()).start().await.unwrap();
-    let calls = hook.called(1).await;
+    let calls = hook.wait_calls(1).await;
     let sent: Value = serde_json::from_slice(&calls[0].body).unwrap();
     for node in &cluster.nodes {
         let shown = gateway(node, &["telemetry", "show", "--output", "json"]).await;

@@ -70,7 +70,7 @@ async fn p1_prot_002_a_10_rps_key_gets_its_burst_and_rate_and_the_excess_is_reje
     for reply in refused {
         assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", reply.json());
         assert_eq!((reply.queue_wait_ms(), reply.header("x-tokligence-queue-position")), (0.0, ""));
-        assert!(reply.took() < Duration::from_millis(500), "{:?}", reply.took());
+        assert!(reply.elapsed() < Duration::from_millis(500), "{:?}", reply.elapsed());
         // At ten requests per second, the next slot is never more than 100 ms away.
         assert!((1..=100).contains(&reply.header("retry-after-ms").parse::<u64>().unwrap()));
     }
@@ -89,14 +89,14 @@ async fn a_keys_concurrency_limit_rejects_immediately_and_its_permits_are_releas
     let app = app().pool("m", |pool| pool.concurrent(100)).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({"name": "two", "concurrency": 2})).await;
     let two: Vec<_> = (0..2).map(|i| begin(&client, sized("m", &format!("{i}"), 100), &[])).collect();
-    app.upstream.in_flight(2).await;
+    app.upstream.wait_in_flight(2).await;
     let began_us = clock::boot_us();
     let refused = client.chat(&sized("m", "third", 100)).await.unwrap();
     assert_eq!((refused.status, refused.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", refused.json());
-    assert!(clock::since(began_us) < Duration::from_secs(1));
+    assert!(clock::elapsed_since(began_us) < Duration::from_secs(1));
     assert!(!refused.header("retry-after").is_empty());
     let other = begin(&app.client, sized("m", "other key", 100), &[]);
-    app.upstream.in_flight(3).await;
+    app.upstream.wait_in_flight(3).await;
     app.upstream.open();
     assert!(replies(two).await.iter().all(|reply| reply.status == 200));
     assert_eq!(other.await.unwrap().status, 200);
@@ -124,7 +124,7 @@ async fn a_revoked_key_is_rejected_but_its_running_request_completes() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({"name": "short-lived"})).await;
     let running = begin(&client, sized("m", "running", 100), &[]);
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     let (status, _) = app.client.admin(reqwest::Method::DELETE, "/keys/short-lived", None).await.unwrap();
     assert_eq!(status, 200);
     let refused = client.chat(&sized("m", "after", 100)).await.unwrap();

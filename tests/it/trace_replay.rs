@@ -108,26 +108,26 @@ fn assert_limits_held(app: &TestApp, slack: Duration) {
 }
 
 /// The timing of a request, as reported by its response. Times are microseconds on the boot clock.
-struct Served {
+struct RequestTiming {
     priority: usize,
     came_us: i64,
     admitted_us: i64,
 }
 
-fn served(replies: &[ChatReply]) -> Vec<Served> {
+fn served(replies: &[ChatReply]) -> Vec<RequestTiming> {
     let wall_ahead_us = clock::wall_us() as i64 - clock::boot_us() as i64;
     let one = |(number, reply): (usize, &ChatReply)| {
         let stamp_ms: i64 = reply.header("x-tokligence-scheduled-timestamp").parse().unwrap();
         let admitted_us = stamp_ms * 1_000 - wall_ahead_us;
         let came_us = admitted_us - (reply.queue_wait_ms() * 1_000.0) as i64;
-        Served { priority: number % LEVELS as usize, came_us, admitted_us }
+        RequestTiming { priority: number % LEVELS as usize, came_us, admitted_us }
     };
     replies.iter().enumerate().map(one).collect()
 }
 
 /// Returns the longest time that a request kept waiting after a lower-priority request, queued at the same time, was
 /// admitted.
-fn worst_inversion_us(served: &[Served]) -> i64 {
+fn worst_inversion_us(served: &[RequestTiming]) -> i64 {
     let mut worst = 0;
     for passed in served {
         for less in served.iter().filter(|less| less.priority > passed.priority) {
@@ -144,13 +144,13 @@ async fn a_replayed_trace_keeps_every_limit_loses_nothing_and_serves_the_urgent_
     let pending = replay(&app, &parse(&trace())).await;
     let replies = replies(pending).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
-    app.upstream.ended(REQUESTS).await;
+    app.upstream.wait_ended(REQUESTS).await;
 
     let served = served(&replies);
     let text = |call: &Call| call.json()["messages"][0]["content"].as_str().unwrap()[..4].parse::<usize>().unwrap();
     let arrived: HashMap<usize, u64> = app.upstream.calls().iter().map(|c| (text(c), c.arrived_us)).collect();
     assert_eq!(arrived.len() as u64, REQUESTS);
-    let delay = |(number, served): (usize, &Served)| arrived[&number] as i64 - served.admitted_us;
+    let delay = |(number, served): (usize, &RequestTiming)| arrived[&number] as i64 - served.admitted_us;
     let delay_us_max = served.iter().enumerate().map(delay).max().unwrap();
     let slack = Duration::from_micros(delay_us_max as u64 + CLOCK_ERROR_US);
     let inversion_us = worst_inversion_us(&served);

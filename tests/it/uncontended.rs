@@ -36,14 +36,14 @@ fn admitted(metrics: &Metrics, path: &str) -> f64 {
 #[tokio::test]
 async fn ten_thousand_uncontended_requests_are_admitted_locally_and_add_few_log_entries() {
     let far = |pool: support::Pool| pool.tokens_per_sec(100_000_000).rps(1_000_000).concurrent(10_000);
-    let app = app().pool("m", move |pool| far(pool).set("dialect", "loopback")).lean().start().await.unwrap();
+    let app = app().pool("m", move |pool| far(pool).set("dialect", "loopback")).counters_only().start().await.unwrap();
     // Warm up, so that the node learns its demand.
     load(&app.client, WARM).await;
     let before = app.client.metrics().await.unwrap();
     let index = applied(&app).await;
     let began_us = support::clock::boot_us();
     load(&app.client, REQUESTS).await;
-    let took = support::clock::since(began_us);
+    let took = support::clock::elapsed_since(began_us);
     let after = app.client.metrics().await.unwrap();
     let entries = applied(&app).await - index;
     let [local, direct, queued] = ["local", "direct", "queued"].map(|p| admitted(&after, p) - admitted(&before, p));

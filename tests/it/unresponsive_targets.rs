@@ -29,7 +29,7 @@ async fn four_wait_at(app: &TestApp, silent: &Upstream) -> Vec<Pending> {
     }
     silent.set(Reply::hang());
     let all: Vec<_> = (0..8).map(|_| begin(&app.client, hello(), &[])).collect();
-    silent.in_flight(4).await;
+    silent.wait_in_flight(4).await;
     all
 }
 
@@ -77,7 +77,7 @@ async fn a_models_only_target_is_reported_but_never_disabled() {
     );
     assert_eq!(found["severity"], "critical", "{text}");
     let one_more = begin(&app.client, hello(), &[]);
-    app.upstream.in_flight(5).await;
+    app.upstream.wait_in_flight(5).await;
     app.upstream.open();
     assert!(replies(busy).await.iter().all(|reply| reply.status == 200));
     assert_eq!(one_more.await.unwrap().status, 200);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use support::HttpVersion::Http2;
-use support::{Authority, Distance, Reply, Script, TestApp};
+use support::{Distance, Reply, Script, TestApp, TestCa};
 use tokio::net::TcpListener;
 
 #[tokio::test]
@@ -34,7 +34,7 @@ async fn a_low_stream_limit_gets_more_connections() {
     provider.upstream.set(Reply::tokens(2).held());
     let app = provider.gateway(|pool| pool).start().await.unwrap();
     let pending = start_requests(&app.client, 14, Duration::ZERO).await;
-    provider.upstream.in_flight(14).await;
+    provider.upstream.wait_in_flight(14).await;
     provider.upstream.open();
     assert_all_succeed(pending).await;
     assert_eq!(provider.link.connections_opened(), 4);
@@ -47,7 +47,7 @@ async fn a_dead_connection_is_detected_and_counts_once_while_a_silent_provider_i
         provider.upstream.set(Script::from(Reply::tokens(2)).on_body("hangs", Reply::hang()));
         let app = provider.gateway(|pool| pool).set("circuit.failures", 2).start().await.unwrap();
         let pending = (0..5).map(|_| begin(&app.client, sized("m", "hangs", 50), &[])).collect();
-        provider.upstream.in_flight(5).await;
+        provider.upstream.wait_in_flight(5).await;
         provider.link.blackhole_open_connections();
         // Without PING, these would wait for the first-byte timeout of 590 s.
         for reply in tokio::time::timeout(crate::rig::PATIENCE, replies(pending)).await.unwrap() {
@@ -109,7 +109,7 @@ async fn a_request_body_larger_than_the_flow_control_window_arrives_whole() {
 /// made to do. Also returns the number of streams that the server has received.
 async fn gateway_with_refused_streams(refusals: u32) -> (TestApp, Arc<AtomicU32>) {
     let dir = tempfile::tempdir().unwrap();
-    let files = Authority::new().unwrap().write_for(dir.path(), "127.0.0.1").unwrap();
+    let files = TestCa::new().unwrap().write_for(dir.path(), "127.0.0.1").unwrap();
     let cert = CertificateDer::from_pem_file(&files.cert).unwrap();
     let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();

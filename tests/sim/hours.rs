@@ -36,7 +36,7 @@ impl World {
         let is_night = self.half_days(node) % 2 == 1;
         let rules: Vec<Arc<str>> = is_night.then(|| "night".into()).into_iter().collect();
         let known = self.nodes[node].state.time_rules();
-        if known.rules().is_empty() || known.shown_by(NodeId(node as u64)).iter().eq(&rules) {
+        if known.rules().is_empty() || known.reported_by(NodeId(node as u64)).iter().eq(&rules) {
             return;
         }
         let voters = (0..self.nodes.len()).map(|node| NodeId(node as u64)).collect();

@@ -1,13 +1,13 @@
 //! A simulated node: the production lease holder, policy and ledger, with a separate clock.
 
 use super::chance::Chance;
-use crate::entry::{Contact, Entry, LogPos};
+use crate::entry::{Entry, LogPos, NodeMessage};
 use crate::holder::{LeaseHolder, Request, Ticket, WaitId};
 use crate::model::{DegradedMode, PoolId, PoolLimits};
 use crate::policy::{Config, Discipline, Plan, Policy};
 use crate::rules::Rules;
 use crate::state::State;
-use crate::time::{Boot, LedgerClock, Stamp};
+use crate::time::{BootTime, LedgerClock, Stamp};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -39,7 +39,7 @@ pub(super) struct Disk {
     pub(super) mode: DegradedMode,
     pub(super) common: PoolLimits,
     pub(super) share: Option<PoolLimits>,
-    pub(super) permits_from: Boot,
+    pub(super) permits_from: BootTime,
 }
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub(super) struct Node {
     pub(super) leads: Option<u64>,
     pub(super) ready: bool,
     pub(super) believes: usize,
-    pub(super) inbox: Vec<Contact>,
+    pub(super) inbox: Vec<NodeMessage>,
     pub(super) round: Option<(usize, u64, Plan)>,
     pub(super) waiting: BTreeMap<WaitId, Job>,
     pub(super) running: BTreeMap<u64, Running>,
@@ -89,7 +89,7 @@ impl Node {
             drift_ppm: i64::try_from(chance.between(0, 1_000)).unwrap_or(0) - 500,
             holder: LeaseHolder::new(rules),
             policy: Policy::new(config),
-            clock: LedgerClock::new(Stamp(0), Boot(boot_offset), rules),
+            clock: LedgerClock::new(Stamp(0), BootTime(boot_offset), rules),
             state: State::new(rules),
             applied: 0,
             received: 0,
@@ -111,13 +111,13 @@ impl Node {
     }
 
     /// Converts true time to the node's boot clock.
-    pub(super) fn boot(&self, now_us: u64) -> Boot {
+    pub(super) fn boot(&self, now_us: u64) -> BootTime {
         let drifted = i128::from(now_us) * i128::from(1_000_000 + self.drift_ppm) / 1_000_000;
-        Boot(self.boot_offset + u64::try_from(drifted).unwrap_or(0))
+        BootTime(self.boot_offset + u64::try_from(drifted).unwrap_or(0))
     }
 
     /// Returns the true time at which the node's clock shows `boot`, rounded up.
-    pub(super) fn when(&self, boot: Boot) -> u64 {
+    pub(super) fn when(&self, boot: BootTime) -> u64 {
         let own = i128::from(boot.0.saturating_sub(self.boot_offset));
         u64::try_from(own * 1_000_000 / i128::from(1_000_000 + self.drift_ppm)).unwrap_or(0) + 1
     }
@@ -132,7 +132,7 @@ impl Node {
         self.received = self.received.max(length);
     }
 
-    pub(super) fn apply(&mut self, log: &[(u64, Rc<Entry>)], upto: usize) -> Vec<(usize, crate::entry::Applied)> {
+    pub(super) fn apply(&mut self, log: &[(u64, Rc<Entry>)], upto: usize) -> Vec<(usize, crate::entry::ApplyResult)> {
         let mut all = Vec::new();
         while self.applied < upto {
             let (term, entry) = &log[self.applied];
@@ -161,7 +161,7 @@ impl Node {
     pub(super) fn give_overflow(&mut self, now_us: u64) {
         let now = self.boot(now_us);
         for (pool, is_short) in self.state.shared_pools(self.clock.stamp(now)) {
-            self.holder.give_overflow(now, pool, is_short);
+            self.holder.donate_overflow(now, pool, is_short);
         }
     }
 
@@ -188,14 +188,14 @@ impl Node {
             self.boot_offset = chance.between(0, 1_000_000);
         }
         let now = self.boot(now_us);
-        let learned = self.clock.learned();
+        let learned = self.clock.snapshot();
         self.clock = LedgerClock::new(Stamp(0), now, self.rules);
         // The file with the learned clock state may be missing.
         if !self.reboots && chance.per_mille(900) {
-            self.clock.go_on_from(learned);
+            self.clock.restore(learned);
         }
         if self.reboots {
-            self.disk.permits_from = Boot(now.0 + request_us_max + request_us_max / 1_000);
+            self.disk.permits_from = BootTime(now.0 + request_us_max + request_us_max / 1_000);
         }
         self.begin(now_us);
         if self.disk.pools_version > 0 && !self.asks_first {
@@ -206,7 +206,7 @@ impl Node {
     /// Initializes the lease holder at process startup.
     pub(super) fn begin(&mut self, now_us: u64) {
         let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
-        self.holder.hold_all_kinds();
-        self.holder.begin(self.boot(now_us), 1_000_000, order);
+        self.holder.enable_all_kinds();
+        self.holder.start(self.boot(now_us), 1_000_000, order);
     }
 }

@@ -16,7 +16,7 @@ impl World {
         }
         // The process is dead and its connections are closed. It may restart at any time, and must then query the
         // ledger for its share.
-        let Some(who) = self.nodes[self.leader()].state.who(node) else { return };
+        let Some(who) = self.nodes[self.leader()].state.lease_id(node) else { return };
         self.nodes[victim].asks_first = true;
         self.ops_received.push(Op::Fence { node, incarnation: who.incarnation, by: "operator".into() });
     }

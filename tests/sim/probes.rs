@@ -5,7 +5,7 @@ use super::node::Node;
 use super::world::{Event, World};
 use crate::entry::{Op, Outcome, ProbeId};
 use crate::model::{CircuitLimits, NodeId};
-use crate::time::Boot;
+use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LIMITS: CircuitLimits = CircuitLimits { failures: 3, open_us: 700_000 };
@@ -21,7 +21,7 @@ pub(super) struct Probes {
     /// The probes in flight at the upstream, each with the `life` counter of its node.
     out: BTreeSet<(ProbeId, u64)>,
     /// The time at which each probe was requested, on its node's clock.
-    asked: BTreeMap<ProbeId, Boot>,
+    asked: BTreeMap<ProbeId, BootTime>,
     next: u64,
     pub(super) sent: u64,
 }
@@ -47,7 +47,7 @@ impl World {
             self.probes.next += 1;
             let id = ProbeId {
                 node: NodeId(node as u64),
-                incarnation: this.holder.who().incarnation,
+                incarnation: this.holder.lease_id().incarnation,
                 number: self.probes.next,
             };
             self.probes.asked.insert(id, now);
@@ -82,7 +82,7 @@ impl World {
     /// Sends the probe unless its deadline has passed. Checks invariant L8: no other probe is in flight.
     pub(super) fn probe(&mut self, to: usize, life: u64, id: ProbeId) {
         let node: &Node = &self.nodes[to];
-        let is_own = node.alive && node.life == life && node.holder.who().incarnation == id.incarnation;
+        let is_own = node.alive && node.life == life && node.holder.lease_id().incarnation == id.incarnation;
         let Some(asked) = self.probes.asked.remove(&id).filter(|_| is_own) else { return };
         if node.boot(self.now).0 >= asked.0 + SENT_WITHIN_US {
             return self.end_probe(to, id, false, false);

@@ -13,7 +13,7 @@ use super::faults::Faults;
 use super::node::{Disk, Job, Node, Running};
 use super::probes::Probes;
 use super::provider::AskedRest;
-use crate::entry::{Contact, Entry, Op, Outcome, ProbeId, Reply};
+use crate::entry::{Entry, NodeMessage, Op, Outcome, ProbeId, Reply};
 use crate::holder::{Decision, Request, WaitId, WaitOutcome};
 use crate::model::{
     BucketLimit, DegradedMode, Incarnation, NodeId, PoolId, PoolLimits, Priority, QuotaKind, QuotaLimit, QuotaWindow,
@@ -22,7 +22,7 @@ use crate::model::{
 use crate::policy::Plan;
 use crate::rules::Rules;
 use crate::state::Digest;
-use crate::time::{SEND_WITHIN_US, Stamp};
+use crate::time::{SEND_TIMEOUT_US, Stamp};
 use requests::{LARGE_MAX, SESSION_BUDGET, TENANT_REQUESTS, TENANT_TOKENS, TenantUse, monthly, session, tenant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -228,7 +228,7 @@ pub(super) enum Event {
     Poll(usize, u64),
     Up { from: usize, life: u64, boot: u64 },
     IsUp { to: usize, life: u64, incarnation: Incarnation, stamp: Stamp },
-    Contact { to: usize, contact: Contact },
+    Contact { to: usize, contact: NodeMessage },
     Reply { to: usize, reply: Reply },
     Append { to: usize, term: u64, length: usize, commit: usize, leader: usize },
     Stored { node: usize, term: u64, length: usize },
@@ -369,7 +369,7 @@ impl World {
 
     fn conclude(mut self) -> Report {
         let limit = |limit: Option<BucketLimit>, arrivals: &Arrivals| {
-            limit.map_or(0, |limit| arrivals.worst_excess(limit, SEND_WITHIN_US * 1_001 / 1_000))
+            limit.map_or(0, |limit| arrivals.worst_excess(limit, SEND_TIMEOUT_US * 1_001 / 1_000))
         };
         let largest = if self.setup.large { LARGE_MAX } else { 0 };
         let tokens = self.limits.tokens.map(|limit| BucketLimit { burst: limit.burst.max(largest), ..limit });
@@ -474,13 +474,13 @@ impl World {
     fn schedule_poll(&mut self, node: usize) {
         let this = &self.nodes[node];
         let now = this.boot(self.now);
-        let mut due = this.holder.due(now);
+        let mut due = this.holder.next_message_due(now);
         if this.ready && this.leads == Some(self.term) && this.round.is_none() {
-            let wake = this.policy.wake(now, &this.clock, &this.state);
+            let wake = this.policy.next_wakeup(now, &this.clock, &this.state);
             due = due.into_iter().chain(wake).min();
         }
         if self.setup.mode == DegradedMode::FairShare && !this.waiting.is_empty() {
-            due = due.into_iter().chain([crate::time::Boot(now.0 + 20_000)]).min();
+            due = due.into_iter().chain([crate::time::BootTime(now.0 + 20_000)]).min();
         }
         let life = this.life;
         if let Some(due) = due {
@@ -520,7 +520,7 @@ impl World {
         let ledger = self.nodes[node].state.windows();
         let shown = Windows { day: 1 + wall / DAY_US, month: 1, quarter: 4 + wall / QUARTER_US };
         self.nodes[node].holder.set_windows(shown, ledger);
-        if let Some(contact) = self.nodes[node].holder.contact(now) {
+        if let Some(contact) = self.nodes[node].holder.next_message(now) {
             let to = self.nodes[node].believes;
             self.send(node, to, Event::Contact { to, contact });
         }
@@ -580,7 +580,7 @@ impl World {
             return;
         }
         let now = self.nodes[to].boot(self.now);
-        for (wait, outcome) in self.nodes[to].holder.reply(now, reply) {
+        for (wait, outcome) in self.nodes[to].holder.handle_reply(now, reply) {
             let Some(job) = self.nodes[to].waiting.remove(&wait) else { continue };
             if let WaitOutcome::Granted { ticket, .. } = outcome {
                 self.watch_inversion(&job);
@@ -594,7 +594,7 @@ impl World {
         let ledger = &self.nodes[self.leader].state;
         let overtaken = self.nodes.iter().enumerate().flat_map(|(id, node)| {
             // Skip requests that the ledger has already granted and that are only waiting for the reply.
-            let served = move |wait| node.holder.seq_of(wait).is_some_and(|seq| ledger.has_open(id as u64, seq));
+            let served = move |wait| node.holder.wait_seq(wait).is_some_and(|seq| ledger.has_open(id as u64, seq));
             node.waiting.iter().filter(move |&(&wait, _)| !served(wait)).map(|(_, job)| job)
         });
         // Before the first contact, no node has information about the other nodes' requests.
@@ -614,7 +614,7 @@ impl World {
         }
     }
 
-    fn check_digests(&mut self, node: usize, applied: &[(usize, crate::entry::Applied)]) {
+    fn check_digests(&mut self, node: usize, applied: &[(usize, crate::entry::ApplyResult)]) {
         let state = &self.nodes[node].state;
         let overdrawn = || {
             let scopes = [tenant(self.setup.plenty).scope, session().scope];
@@ -623,7 +623,7 @@ impl World {
                 views.flat_map(|view| view.quotas).find(|quota| quota.used + quota.pending > quota.limit.most)?;
             Some(format!("L4: {over:?}"))
         };
-        if let Some(why) = state.breach().or_else(overdrawn) {
+        if let Some(why) = state.invariant_violation().or_else(overdrawn) {
             self.report.broken.get_or_insert(why);
         }
         let Some(&(index, _)) = applied.last() else { return };

@@ -1,30 +1,30 @@
 //! Estimates the cost of endpoint types whose size is known from the request. Their worst case is a fixed amount that
 //! no output cap can lower. The same applies to cached responses.
 
-use super::{CostEstimate, has_money_quota, prices, refuses, within_allowance};
+use super::{CostEstimate, cap_to_request_limit, has_hard_quota, has_money_quota, prices};
 use crate::target_prices::TargetPrices;
 use dialects::chat::Usage;
-use dialects::endpoints::{Kind, Measure, REALTIME, REALTIME_TRANSCRIPTION, Unit};
+use dialects::endpoints::{EndpointKind, REALTIME, REALTIME_TRANSCRIPTION, Unit, UsageEstimate};
 use engine::admission::Session;
 use engine::app::App;
 use engine::error::Error;
-use engine::price_lookup::{own_secondary_price, secondary_list_price};
+use engine::price_lookup::{explicit_secondary_price, secondary_list_price};
 use engine::routing::ResolvedModel;
-use gateway_config::prices::{Price, Terms};
+use gateway_config::prices::{BillingTerms, Price};
 use ledger::model::{QuotaKind, QuotaUnit, Spend, TenantLimits};
 use std::sync::Arc;
 use store::identity::Caller;
 
 /// The size and price of a call to an endpoint type, as known before the call is made.
 #[derive(Debug)]
-pub(crate) struct OfKind {
-    pub(crate) measure: Measure,
+pub(crate) struct EndpointEstimate {
+    pub(crate) measure: UsageEstimate,
     /// The price that the call is charged at, which may be lower than the price used for its reservation.
     pub(crate) price: Price,
 }
 
 /// Returns the limits that apply to a request for the model with these names.
-fn binding(caller: &Caller, session: Option<&Session>, names: &[&str]) -> Vec<TenantLimits> {
+fn applicable_limits(caller: &Caller, session: Option<&Session>, names: &[&str]) -> Vec<TenantLimits> {
     caller.tenants_for(names).iter().chain(session.iter().flat_map(|session| &session.tenants)).copied().collect()
 }
 
@@ -32,10 +32,10 @@ fn binding(caller: &Caller, session: Option<&Session>, names: &[&str]) -> Vec<Te
 ///
 /// # Errors
 /// Returns [`Error::NoPrice`] if a hard budget applies and the call has no price.
-pub(super) fn prices_of(
+pub(super) fn endpoint_prices(
     app: &App,
     (caller, session): (&Caller, Option<&Session>),
-    kind: &Kind,
+    kind: &EndpointKind,
     (model, found): (&str, &ResolvedModel),
 ) -> Result<(Price, TargetPrices), Error> {
     let (price, of_targets) = match *kind == REALTIME_TRANSCRIPTION {
@@ -44,23 +44,26 @@ pub(super) fn prices_of(
             let listed =
                 || found.pool.targets.iter().find_map(|target| secondary_list_price(&*app.prices, target, model));
             (
-                own_secondary_price(&*app.prices, &app.pools, model).or_else(listed).unwrap_or_default(),
+                explicit_secondary_price(&*app.prices, &app.pools, model).or_else(listed).unwrap_or_default(),
                 TargetPrices::default(),
             )
         }
         false => prices(app, caller, model, found),
     };
-    let is_priced = of_targets.unknown().unwrap_or(&price).covers(kind);
+    let is_priced = of_targets.unset_price().unwrap_or(&price).covers(kind);
     if !is_priced
-        && refuses(binding(caller, session, &[model, &found.model, &found.pool.label]).iter(), QuotaKind::is_money)
+        && has_hard_quota(
+            applicable_limits(caller, session, &[model, &found.model, &found.pool.label]).iter(),
+            QuotaKind::is_budget,
+        )
     {
-        return Err(Error::NoPrice { model: model.to_owned(), kind: kind.name, options: options(kind) });
+        return Err(Error::NoPrice { model: model.to_owned(), kind: kind.name, options: price_flags_hint(kind) });
     }
     Ok((price, of_targets))
 }
 
 /// Returns example options of `gateway model price set` that set the price of an endpoint type.
-fn options(kind: &Kind) -> &'static str {
+fn price_flags_hint(kind: &EndpointKind) -> &'static str {
     match kind.unit {
         Unit::Token if *kind == REALTIME => {
             "--input-price 4 --output-price 16 --audio-input-price 32 --audio-output-price 64"
@@ -78,31 +81,32 @@ fn options(kind: &Kind) -> &'static str {
 pub(super) fn estimate(
     app: &App,
     of: (&Caller, Option<&Session>),
-    measure: Measure,
+    measure: UsageEstimate,
     (found, model): (ResolvedModel, Arc<str>),
 ) -> Result<CostEstimate, Error> {
     let caller = of.0;
     let names = [&*model, &found.model, &found.pool.label];
-    let (price, target_prices) = prices_of(app, of, measure.kind, (&model, &found))?;
-    within_allowance(caller, measure.worst.total(), 1, 1)?;
-    let is_budgeted = caller.pass.is_none() && binding(caller, of.1, &names).iter().any(has_money_quota);
-    let terms = Terms {
+    let (price, target_prices) = endpoint_prices(app, of, measure.kind, (&model, &found))?;
+    cap_to_request_limit(caller, measure.worst.total(), 1, 1)?;
+    let is_budgeted = caller.pass.is_none() && applicable_limits(caller, of.1, &names).iter().any(has_money_quota);
+    let terms = BillingTerms {
         kind: Some(measure.kind),
         is_conservative: is_budgeted && price.covers(measure.kind),
-        ..Terms::default()
+        ..BillingTerms::default()
     };
     let prompt_tokens = measure.text_tokens();
     let in_region = price.region_percent.is_some() && super::is_regional(&found);
     let cost_nano_usd = price.bill(&Usage { in_region, ..measure.worst.clone() }, terms).nano_usd;
-    let of_tokens = refuses(binding(caller, of.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
+    let of_tokens =
+        has_hard_quota(applicable_limits(caller, of.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
     // A model that is priced only per unit reports no tokens.
-    let has_tokens = price.goes_by_tokens() || !price.goes_by(measure.kind.unit);
+    let has_tokens = price.has_token_price() || !price.has_unit_price(measure.kind.unit);
     let holds_more = of_tokens && has_tokens && app.admission.has_release(2);
     let extra_tokens = if holds_more { measure.worst.total() - prompt_tokens } else { 0 };
     Ok(CostEstimate {
         tenants: caller.tenants_for(&names),
         spend: Spend { tokens: prompt_tokens, extra_tokens, cost_nano_usd, ..Spend::default() },
-        of_kind: Some(Box::new(OfKind { measure, price: price.clone() })),
+        of_kind: Some(Box::new(EndpointEstimate { measure, price: price.clone() })),
         found,
         model,
         prompt_tokens,
@@ -122,7 +126,7 @@ pub(super) fn estimate(
 
 impl CostEstimate {
     /// Updates the estimate for a cached response, which has a cost but uses no tokens.
-    pub(crate) fn repeat(&mut self, usage: &Usage, cache_write_percent: [u64; 2]) {
+    pub(crate) fn apply_cache_hit(&mut self, usage: &Usage, cache_write_percent: [u64; 2]) {
         self.spend =
             Spend { cost_nano_usd: self.price.charge(usage, cache_write_percent).cost_nano_usd, ..Spend::default() };
         (self.prompt_tokens, self.output_max, self.cap, self.capped_by) = (0, 0, None, None);

@@ -1,22 +1,23 @@
 //! Builds the cost estimate of a request: counts its prompt, chooses its pool and output cap, and computes its worst
 //! case.
 
-use super::endpoints::{self, OfKind};
+use super::endpoints::{self, EndpointEstimate};
 use super::surcharges::{Surcharges, TokenOptions};
 use super::{
-    CostEstimate, SPOKEN_OUTPUT_MAX, WorstCase, has_money_quota, is_regional, prices, refuses, within_allowance,
+    CostEstimate, VOICE_OUTPUT_MAX, WorstCase, cap_to_request_limit, has_hard_quota, has_money_quota, is_regional,
+    prices,
 };
 use crate::prompt_tokens;
 use crate::tool_costs::ToolCosts;
 use bytes::Bytes;
 use dialects::Wire;
-use dialects::endpoints::{Attached, Measure, Sent};
+use dialects::endpoints::{Attachments, RequestEncoding, UsageEstimate};
 use dialects::provider_tools::ProviderTool;
 use dialects::request_outline::RequestOutline;
 use engine::admission::Session;
 use engine::app::App;
-use engine::error::{Error, short};
-use engine::off_reactor::{pass_off_reactor, words_off_reactor};
+use engine::error::{Error, truncate_input};
+use engine::off_reactor::{analyze_off_reactor, scan_off_reactor};
 use engine::routing::{Pool, ResolvedModel, typical_output};
 use gateway_config::prices::Price;
 use ledger::model::{QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
@@ -28,9 +29,9 @@ const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
 
 /// The output tokens that a response may use while other requests have reserved part of its quota.
 ///
-/// If the client set no cap, the allowance is `TIMES_USUAL` times the typical output, up to this value.
-const OUTPUT_WHILE_HELD: u64 = 8_192;
-const TIMES_USUAL: u64 = 8;
+/// If the client set no cap, the allowance is `TYPICAL_OUTPUT_FACTOR` times the typical output, up to this value.
+const CONTENDED_OUTPUT_TOKENS: u64 = 8_192;
+const TYPICAL_OUTPUT_FACTOR: u64 = 8;
 
 /// Estimates the worst-case cost of a request at a pool. If the prompt is too long for the pool, the estimate is for
 /// the pool that serves larger prompts.
@@ -38,14 +39,15 @@ pub(crate) async fn estimate_cost(
     app: &App,
     (caller, session): (&Caller, Option<&Session>),
     outline: &Arc<RequestOutline>,
-    (body, attached): (&Bytes, Attached),
+    (body, attached): (&Bytes, Attachments),
     found: ResolvedModel,
     model: Arc<str>,
 ) -> Result<CostEstimate, Error> {
     let tokenizer = found.pool.tokenizer;
     let measure = match outline.kind {
         Some(kind) => Some(Box::new(
-            Box::pin(words_off_reactor(body, move |body| Measure::of(kind, body, tokenizer, attached))).await?,
+            Box::pin(analyze_off_reactor(body, move |body| UsageEstimate::new(kind, body, tokenizer, attached)))
+                .await?,
         )),
         None => None,
     };
@@ -58,16 +60,16 @@ pub(crate) async fn estimate_cost(
     };
 
     // The final model is not known yet, so the caller's limits for every model are considered.
-    let tenants = || caller.tenants.iter().chain(caller.tenants_of_models()).chain(session_limits(session));
-    let has_hard_budget = refuses(tenants(), QuotaKind::is_money);
-    let has_hard_token_quota = refuses(tenants(), |kind| kind.unit() == QuotaUnit::Tokens);
+    let tenants = || caller.tenants.iter().chain(caller.model_tenants()).chain(session_limits(session));
+    let has_hard_budget = has_hard_quota(tenants(), QuotaKind::is_budget);
+    let has_hard_token_quota = has_hard_quota(tenants(), |kind| kind.unit() == QuotaUnit::Tokens);
     let has_surcharges = tenants().any(has_money_quota) || Surcharges::affect_charge(outline, body);
     // Another pass over the body is made only if its result can change the reservation or the charge.
     let (reasoning, Surcharges { options, tools, file }) = if has_surcharges || has_hard_token_quota {
         let outline = outline.clone();
-        pass_off_reactor(body, move |body| {
+        scan_off_reactor(body, move |body| {
             let surcharges = if has_surcharges { Surcharges::read(&outline, body) } else { Surcharges::default() };
-            (outline.thoughts(body), surcharges)
+            (outline.thinking_budget(body), surcharges)
         })
         .await?
     } else {
@@ -90,7 +92,7 @@ pub(crate) async fn estimate_cost(
     let mut estimate = estimator.estimate_expected(found, model, measure, tools)?;
     let reserve_nano_usd = estimator.unbounded_reserve(&estimate, file)?;
     if reserves_extra_tokens || has_hard_budget {
-        estimate.hold(estimator.worst_case(&estimate, reasoning, options, reserve_nano_usd));
+        estimate.reserve_worst_case(estimator.worst_case(&estimate, reasoning, options, reserve_nano_usd));
         estimator.cap_to_reservation(&mut estimate);
     }
     Ok(estimate)
@@ -125,7 +127,7 @@ impl Estimator<'_> {
     }
 
     fn is_voice(&self) -> bool {
-        self.outline.kind.is_some_and(|kind| kind.sent == Sent::Socket)
+        self.outline.kind.is_some_and(|kind| kind.sent == RequestEncoding::Socket)
     }
 
     /// Returns whether a marketplace pass fixes the model and the price.
@@ -144,7 +146,7 @@ impl Estimator<'_> {
         &self,
         found: ResolvedModel,
         model: Arc<str>,
-        measure: Option<Box<Measure>>,
+        measure: Option<Box<UsageEstimate>>,
         tools: Vec<ProviderTool>,
     ) -> Result<CostEstimate, Error> {
         let Self { app, caller, session, outline, prompt_tokens, .. } = *self;
@@ -152,18 +154,18 @@ impl Estimator<'_> {
         let ContextFit { found, output_max, is_shortened } = self.fit_context(found)?;
         let output_max = match self.is_embedding() {
             true => 0,
-            false => within_allowance(caller, prompt_tokens, output_max, head.choices)?,
+            false => cap_to_request_limit(caller, prompt_tokens, output_max, head.choices)?,
         };
         let is_capped = head.output_max.or(found.pool.default_output).is_some() || self.enforces_estimate;
         let expected_output = self.expected_output(&found.pool, output_max);
 
         let (price, target_prices) = match outline.kind {
-            Some(kind) => endpoints::prices_of(app, (caller, session), kind, (&model, &found))?,
+            Some(kind) => endpoints::endpoint_prices(app, (caller, session), kind, (&model, &found))?,
             None => prices(app, caller, &model, &found),
         };
-        let of_kind = measure.map(|measure| Box::new(OfKind { measure: *measure, price: price.clone() }));
+        let of_kind = measure.map(|measure| Box::new(EndpointEstimate { measure: *measure, price: price.clone() }));
         // The mix of text and audio is not known in advance, so the reservation assumes the most expensive medium.
-        let price = if self.is_voice() { price.at_dearest_medium() } else { price };
+        let price = if self.is_voice() { price.with_max_modality_price() } else { price };
         let tools = (!tools.is_empty() && !self.has_pass()).then(|| {
             let tools = (tools, outline.wire == Wire::Responses);
             Arc::new(ToolCosts::new(app, tools, (&found.pool, &price), prompt_tokens))
@@ -171,7 +173,7 @@ impl Estimator<'_> {
 
         let tenants = caller.tenants_for(&[&model, &found.model, &found.pool.label]);
         let limits = || tenants.iter().chain(session_limits(session));
-        let capped_tools = tools.as_ref().filter(|_| refuses(limits(), QuotaKind::is_money));
+        let capped_tools = tools.as_ref().filter(|_| has_hard_quota(limits(), QuotaKind::is_budget));
         Ok(CostEstimate {
             is_budgeted: !self.has_pass() && limits().any(has_money_quota),
             tool_cap: capped_tools.and_then(|tools| tools.initial_cap(app.budgets.max_tool_calls)),
@@ -201,17 +203,20 @@ impl Estimator<'_> {
         let reasoning = if head.output_max.is_none() { head.thinking } else { 0 };
         loop {
             // An estimate that becomes a cap must not shrink with the typical output.
-            let typical =
-                if self.enforces_estimate { typical_output::FIRST } else { found.pool.typical_output.tokens() };
+            let typical = if self.enforces_estimate {
+                typical_output::INITIAL_OUTPUT_TOKENS
+            } else {
+                found.pool.typical_output.tokens()
+            };
             let error = match found.pool.output_max(self.context_tokens(), requested, typical) {
                 Ok(output) => {
                     return Ok(ContextFit { found, output_max: output.saturating_add(reasoning), is_shortened: false });
                 }
                 Err(error) => error,
             };
-            let Some(larger) = self.app.pools.larger(&found).filter(|_| !self.has_pass()) else {
+            let Some(larger) = self.app.pools.larger_context_model(&found).filter(|_| !self.has_pass()) else {
                 // Agents request the longest output that any model supports, so cap it instead of rejecting.
-                let output_max = found.pool.output_left(self.context_tokens()).ok_or(error)?;
+                let output_max = found.pool.remaining_output(self.context_tokens()).ok_or(error)?;
                 return Ok(ContextFit { found, output_max, is_shortened: true });
             };
             found = larger;
@@ -220,11 +225,11 @@ impl Estimator<'_> {
 
     /// Returns the output tokens per choice that rate limits reserve.
     fn expected_output(&self, pool: &Pool, output_max: u64) -> u64 {
-        if self.enforces_estimate || output_max <= typical_output::FIRST {
+        if self.enforces_estimate || output_max <= typical_output::INITIAL_OUTPUT_TOKENS {
             return output_max;
         }
         // Agents set caps that they rarely reach, so only quotas reserve the maximum.
-        output_max.min(pool.typical_output.tokens().max(typical_output::FIRST))
+        output_max.min(pool.typical_output.tokens().max(typical_output::INITIAL_OUTPUT_TOKENS))
     }
 
     /// Returns the reservation for tools without a cap and for a referenced file, in nano-USD.
@@ -238,7 +243,7 @@ impl Estimator<'_> {
             Some(session) => {
                 let unbounded = tools.as_ref().and_then(|tools| tools.needs_session_reserve());
                 let unbounded = unbounded.or(file.filter(|file| *file != "cachedContent"));
-                session_reserve(session, model, target_prices.unknown().unwrap_or(price), unbounded)?
+                session_reserve(session, model, target_prices.unset_price().unwrap_or(price), unbounded)?
             }
             None => None,
         };
@@ -259,7 +264,7 @@ impl Estimator<'_> {
         let profile = pool.profile(&estimate.model);
         let [for_minutes, for_hours] = profile.cache_write_percent();
         let model_max =
-            if self.is_voice() { SPOKEN_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
+            if self.is_voice() { VOICE_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
         let context_left = pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(self.context_tokens()));
         WorstCase {
             tokens: self.reserves_extra_tokens,
@@ -271,12 +276,12 @@ impl Estimator<'_> {
             reasoning,
             choices: self.outline.head.choices,
             while_held: match estimate.cap {
-                Some(_) => OUTPUT_WHILE_HELD,
+                Some(_) => CONTENDED_OUTPUT_TOKENS,
                 None => {
-                    let usual = pool.typical_output.tokens().saturating_mul(TIMES_USUAL);
+                    let usual = pool.typical_output.tokens().saturating_mul(TYPICAL_OUTPUT_FACTOR);
                     // Stay above `FIRST`: the pool does not learn its typical output from responses with such small
                     // caps.
-                    usual.clamp(2 * typical_output::FIRST, OUTPUT_WHILE_HELD)
+                    usual.clamp(2 * typical_output::INITIAL_OUTPUT_TOKENS, CONTENDED_OUTPUT_TOKENS)
                 }
             },
             prompt_percent: if options.has_long_cache { for_hours } else { for_minutes },
@@ -295,7 +300,7 @@ impl Estimator<'_> {
             // The provider's output cap must be exactly what the session reserves.
             estimate.cap = estimate.worst.map(|worst| worst.output_max);
         } else if estimate.cap.is_none() {
-            estimate.hold_part_of(free_beside_others(self.app, &estimate.tenants.clone()));
+            estimate.cap_to_quota_share(contended_quotas(self.app, &estimate.tenants.clone()));
         }
     }
 }
@@ -305,16 +310,16 @@ fn session_limits(session: Option<&Session>) -> &[TenantLimits] {
 }
 
 /// Returns the free amount of each hard token quota or budget of the caller that other requests have partly reserved.
-fn free_beside_others(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
+fn contended_quotas(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
     tenants.iter().flat_map(|limits| {
         let hard = limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() != QuotaUnit::Requests);
-        let rooms = hard.filter_map(|(kind, _)| Some((kind, app.admission.quota_room(limits, kind)?)));
+        let rooms = hard.filter_map(|(kind, _)| Some((kind, app.admission.quota_headroom(limits, kind)?)));
         rooms.filter(|(_, room)| room.held > 0).map(|(kind, room)| (kind, room.free()))
     })
 }
 
 fn has_budget(session: &Session) -> bool {
-    session.tenants.iter().any(|limits| limits.quotas.get(QuotaWindow::Total.money()).is_some())
+    session.tenants.iter().any(|limits| limits.quotas.get(QuotaWindow::Total.budget()).is_some())
 }
 
 /// Returns the amount that a request must reserve in addition to its tokens in a session with a budget, in nano-USD.
@@ -329,8 +334,8 @@ fn session_reserve(
     unbounded: Option<&str>,
 ) -> Result<Option<u64>, Error> {
     if !price.is_known() {
-        let model = short(model);
-        let word = store::format::word(&model);
+        let model = truncate_input(model);
+        let word = store::format::shell_quote(&model);
         return Err(Error::invalid(
             "model",
             format!(

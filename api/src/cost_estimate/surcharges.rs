@@ -2,10 +2,10 @@
 
 use crate::referenced_files;
 use dialects::Wire;
-use dialects::chat::{BilledAs, MediaTokens, Modality, Usage};
+use dialects::chat::{BillingTier, MediaTokens, Modality, Usage};
 use dialects::provider_tools::{self, ProviderTool};
 use dialects::request_outline::RequestOutline;
-use gateway_config::prices::{Price, Terms};
+use gateway_config::prices::{BillingTerms, Price};
 use memchr::memmem;
 
 /// The prompt estimate counts a recording at three bytes per token. At 8 kbit/s or more and 32 tokens per second, it has at most a tenth of
@@ -17,7 +17,7 @@ const ESTIMATED_TOKENS_PER_AUDIO_TOKEN: u64 = 10;
 pub(super) struct TokenOptions {
     /// Whether the request asks for prompt caching of an hour or longer.
     pub(super) has_long_cache: bool,
-    tier: BilledAs,
+    tier: BillingTier,
     in_region: bool,
     has_audio: bool,
     asks_for_audio: bool,
@@ -57,9 +57,9 @@ impl Surcharges {
         let options = TokenOptions {
             has_long_cache: has("\"1h\"") || has("\"12h\""),
             tier: match (in_tier("ultrafast"), in_tier("priority") || in_tier("fast")) {
-                (true, _) => BilledAs::Ultrafast,
-                (false, true) => BilledAs::Priority,
-                (false, false) => BilledAs::Standard,
+                (true, _) => BillingTier::Ultrafast,
+                (false, true) => BillingTier::Priority,
+                (false, false) => BillingTier::Standard,
             },
             in_region: asked.member(body, "inference_geo").is_some_and(|raw| !["null", "\"global\""].contains(&raw)),
             has_audio: asked.wire != Wire::Anthropic && (has("input_audio\"") || has("\"audio/") || has("\"audio\\/")),
@@ -78,7 +78,7 @@ impl TokenOptions {
 
     /// Returns the most expensive way to use these tokens that the request allows. A model with a price for images or video can produce
     /// them without being asked.
-    pub(super) fn worst_usage(self, prompt: u64, completion: u64, price: &Price, terms: Terms) -> Usage {
+    pub(super) fn worst_usage(self, prompt: u64, completion: u64, price: &Price, terms: BillingTerms) -> Usage {
         let audio_input = if self.has_audio { prompt / ESTIMATED_TOKENS_PER_AUDIO_TOKEN } else { 0 };
         let mut usage = Usage {
             prompt,

@@ -1,10 +1,10 @@
 //! Pipeline step 4: reserves the capacity that the request needs from its pool, its target and its caller's limits.
 
-use super::decision_record::Asking;
-use super::reserve::ask;
-use super::{Denied, ReadyRequest, RoutedRequest, market, replicas};
-use crate::quota_shortfall::{self, Asker};
-use engine::admission::{Path, Refusal};
+use super::decision_record::PendingAdmission;
+use super::reserve::request_capacity;
+use super::{AdmissionDenial, ReadyRequest, RoutedRequest, market, replicas};
+use crate::quota_shortfall::{self, QuotaRequester};
+use engine::admission::{AdmissionPath, Rejection};
 use engine::app::App;
 use engine::request_context::RequestContext;
 use ledger::model::Dimension;
@@ -16,80 +16,80 @@ pub(super) async fn admit(
     app: &App,
     mut routed: RoutedRequest,
     context: &mut RequestContext,
-) -> Result<ReadyRequest, Denied> {
+) -> Result<ReadyRequest, AdmissionDenial> {
     let began_us = base::clock::boot_us();
-    let asking = Asking::begin(app, &routed.read, context, began_us);
+    let asking = PendingAdmission::start(app, &routed.read, context, began_us);
     let admitted = loop {
         let sells = app.marketplace.is_selling() && routed.read.origin.preempts_buyers();
         let asked = match sells {
-            true => Box::pin(market::ask_with_room(app, &mut routed, &context.called)).await,
+            true => Box::pin(market::admit_with_preemption(app, &mut routed, &context.called)).await,
             false if routed.read.attempts.replicas.need.is_some() => {
-                Box::pin(replicas::ask_with_pings(app, &mut routed, &context.called)).await
+                Box::pin(replicas::admit_with_pings(app, &mut routed, &context.called)).await
             }
-            false => ask(app, &mut routed).await,
+            false => request_capacity(app, &mut routed).await,
         };
         match asked {
             Ok(admitted) => break Ok(admitted),
             Err(refusal) => {
                 if let Some(wait) = routed.read.renewal.as_ref().and_then(|renewal| renewal.retry_after(&refusal)) {
                     Box::pin(tokio::time::sleep(wait)).await;
-                } else if let Err(refusal) = Box::pin(make_room(app, &mut routed, refusal)).await {
+                } else if let Err(refusal) = Box::pin(fit_into_quota(app, &mut routed, refusal)).await {
                     break Err(refusal);
                 }
             }
         }
     };
     let decided_wall_us = base::clock::wall_us();
-    let decision = asking.end(&routed, &admitted, decided_wall_us);
+    let decision = asking.finish(&routed, &admitted, decided_wall_us);
     let renewal = routed.read.renewal.take();
     // The first admission decided the request's turn, so a successful renewal does not replace its record.
     context.decision = context.decision.take().filter(|_| renewal.is_some() && admitted.is_ok()).or(decision);
     if let Some(trace) = &context.trace {
-        trace.did("queue", began_us);
+        trace.record_span("queue", began_us);
     }
     let read = &mut routed.read;
     let mut admitted = match admitted {
         Ok(admitted) => admitted,
         Err(mut refusal) => {
             context.wait += Duration::from_micros(base::clock::boot_us().saturating_sub(began_us));
-            context.was_queued |= matches!(refusal, Refusal::QueueTimeout { .. });
-            if let Refusal::Tenant { scope, dimension, most, .. } = &mut refusal {
-                app.admission.note_refused(*scope, *dimension);
+            context.was_queued |= matches!(refusal, Rejection::QueueTimeout { .. });
+            if let Rejection::Tenant { scope, dimension, most, .. } = &mut refusal {
+                app.admission.record_quota_rejection(*scope, *dimension);
                 if let Dimension::Quota(kind) = *dimension {
                     let limits = read.fit.tenants.iter().find(|limits| limits.scope == *scope);
                     *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
                 }
             }
             if market::is_free_tier_spent(&refusal) {
-                read.attempts.unfit(&routed.chosen, refusal.into());
-                return Err(Denied::Here(routed.read));
+                read.attempts.mark_ineligible(&routed.chosen, refusal.into());
+                return Err(AdmissionDenial::Here(routed.read));
             }
-            return Err(Denied::Everywhere(Box::new(read.attempts.refused(refusal.into()))));
+            return Err(AdmissionDenial::Everywhere(Box::new(read.attempts.admission_failure(refusal.into()))));
         }
     };
     context.wait += admitted.wait;
     if read.session.is_some() {
-        context.session = Some(quota_shortfall::left(admitted.session_remaining, &read.fit));
+        context.session = Some(quota_shortfall::session_remaining(admitted.session_remaining, &read.fit));
     }
     context.capped_by = read.fit.capped_by;
     (context.quota_remaining, context.budget_remaining) =
-        read.fit.left(admitted.quota_remaining, admitted.budget_remaining);
+        read.fit.remaining_after(admitted.quota_remaining, admitted.budget_remaining);
     if let Some(renewal) = renewal {
         admitted.wait += renewal.earlier_wait;
         return Ok(ReadyRequest { routed, admitted });
     }
-    context.was_queued |= admitted.path == Path::Queued;
+    context.was_queued |= admitted.path == AdmissionPath::Queued;
     context.scheduled_wall_us = Some(decided_wall_us);
     context.queue_position = context.queue_position.or(admitted.queue_position);
     // Batch lines are expected to wait, so they are excluded from these metrics.
     if !read.origin.is_batch() {
-        app.metrics.admitted(admitted.path, read.priority.0, Duration::from_micros(context.here_us()));
+        app.metrics.record_admission(admitted.path, read.priority.0, Duration::from_micros(context.gateway_time_us()));
     }
     Ok(ReadyRequest { routed, admitted })
 }
 
 /// Lowers the output cap or waits when a request does not fit into a quota.
-async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> Result<(), Refusal> {
+async fn fit_into_quota(app: &App, routed: &mut RoutedRequest, refusal: Rejection) -> Result<(), Rejection> {
     let read = &mut routed.read;
     let Some(until) = read.renewal.as_ref().map(|renewal| renewal.until).or(read.wait_until) else {
         return Err(refusal);
@@ -97,11 +97,11 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
     let before = read.fit.cap;
     let session = read.session.as_ref().map(|session| (&session.name, &*session.tenants));
     let tenants = read.fit.tenants.clone();
-    let asker = Asker { tenants: &tenants, session, can_wait: read.origin.is_batch() };
-    quota_shortfall::make_room(app, asker, &mut read.fit, refusal, until).await?;
-    if read.is_written_ahead() && read.fit.cap != before {
+    let asker = QuotaRequester { tenants: &tenants, session, can_wait: read.origin.is_batch() };
+    quota_shortfall::shrink_or_wait(app, asker, &mut read.fit, refusal, until).await?;
+    if read.is_encoded_early() && read.fit.cap != before {
         // An error here comes up again when the request is sent.
-        let _ = Box::pin(read.write_ahead(&routed.chosen.target)).await;
+        let _ = Box::pin(read.encode_early(&routed.chosen.target)).await;
     }
     Ok(())
 }

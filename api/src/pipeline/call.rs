@@ -1,30 +1,32 @@
 //! Pipeline step 5: records the intent in the journal, sends the request upstream, and acts on the verdict from
 //! `verdict.rs`.
 
-use super::call_setup::{BrokenCall, await_first_words, await_whole, begins_by, call_terms, intent, terms};
-use super::connect::{Connected, LateRequest, connect};
-use super::recheck::{self, Rechecked};
-use super::verdict::{CallFacts, Came, Verdict, verdict};
-use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decision_record, market, replicas};
-use crate::relay::{self, CacheStep, Line, OnLine, Terms};
-use crate::request_encoding::Outgoing;
-use crate::settlement::{Call, Ending};
+use super::call_setup::{
+    FailedCall, await_first_token, buffer_response, call_terms, first_token_deadline, intent, relay_options,
+};
+use super::connect::{ConnectOutcome, LateRequest, connect};
+use super::recheck::{self, RecheckOutcome};
+use super::verdict::{CallFacts, UpstreamResult, Verdict, verdict};
+use super::{CallOutcome, ReadRequest, ReadyRequest, RoutedRequest, RunningCall, decision_record, market, replicas};
+use crate::relay::{self, CacheStep, RealtimeRoute, RelayOptions, SocketCallInfo};
+use crate::request_encoding::EncodedRequest;
+use crate::settlement::{Call, CallEnding};
 use bytes::Bytes;
 use dialects::chat::Usage;
 use dialects::endpoints;
-use dialects::{Pieces, UpstreamBody};
-use engine::admission::Admitted;
+use dialects::{SegmentedBytes, UpstreamBody};
+use engine::admission::AdmissionPermit;
 use engine::app::App;
-use engine::attempts::{ChosenTarget, FinalFailure, Repeat};
+use engine::attempts::{ChosenTarget, FinalFailure, ResendReason};
 use engine::circuits::Probe;
 use engine::error::Error;
 use engine::marketplace::Purchase;
-use engine::metrics::RequestEnd;
+use engine::metrics::RequestOutcome;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
-use engine::send_gate::Passed;
+use engine::send_gate::GateStatus;
 use engine::traces::TRACEPARENT;
-use engine::upstream::{self, Answer, Checkout, Destination, Payload};
+use engine::upstream::{self, Checkout, Destination, Payload, UpstreamResponse};
 use gateway_config::prices::Price;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
@@ -34,44 +36,52 @@ use store::usage::decisions::Decision;
 use tokio::time::Instant;
 
 /// An upstream call and its outcome.
-struct Sent {
+struct SentCall {
     call: Call,
-    terms: Box<Terms>,
-    outcome: Result<Answer, BrokenCall>,
+    terms: Box<RelayOptions>,
+    outcome: Result<UpstreamResponse, FailedCall>,
 }
 
 /// Calls the chosen target. If the request must be routed again, nothing has been sent to the client.
-pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<Turn, Error> {
+pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<CallOutcome, Error> {
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
     let kept = read.checkout.take();
     if recheck::is_due(&read, context) {
         // An admission that is dropped here is refunded in full.
         match Box::pin(recheck::recheck(app, &mut read, &chosen, context)).await? {
-            Rechecked::Send => {}
-            Rechecked::Renew => {
+            RecheckOutcome::Send => {}
+            RecheckOutcome::Renew => {
                 let routed = RoutedRequest { read, chosen };
                 let late = LateRequest { routed, expired: *admitted, checkout: kept, backoff: Duration::ZERO };
-                return Ok(Turn::Late(Box::new(late)));
+                return Ok(CallOutcome::Late(Box::new(late)));
             }
-            Rechecked::Reroute => return Ok(Turn::Again(read)),
+            RecheckOutcome::Reroute => return Ok(CallOutcome::Again(read)),
         }
     }
     if read.attempts.replicas.need.is_some() && !Box::pin(replicas::locate(app, &mut read, &admitted)).await {
-        read.attempts.unfit(&chosen, Error::UpstreamUnreachable);
-        return Ok(Turn::Again(read));
+        read.attempts.mark_ineligible(&chosen, Error::UpstreamUnreachable);
+        return Ok(CallOutcome::Again(read));
     }
-    let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(Turn::Again(read)) };
-    let Connected { checkout, has_waited } = connect(app, &mut read, &chosen, kept, context).await;
+    let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(CallOutcome::Again(read)) };
+    let ConnectOutcome { checkout, has_waited } = connect(app, &mut read, &chosen, kept, context).await;
     // An admission is valid only briefly, and may have expired while the connection was opening.
-    if has_waited && checkout.as_ref().is_some_and(Checkout::is_connected) && !admitted.is_all_in_time() {
+    if has_waited && checkout.as_ref().is_some_and(Checkout::is_connected) && !admitted.is_fully_valid() {
         // A target whose connections always close during the renewal would keep the request here forever.
         if Instant::now() >= read.attempts.deadline(read.fit.found.pool.request_max) {
-            return Ok(Turn::Failed(Box::new(FinalFailure { response: Err(Error::UpstreamTimeout), ended: None })));
+            return Ok(CallOutcome::Failed(Box::new(FinalFailure {
+                response: Err(Error::UpstreamTimeout),
+                ended: None,
+            })));
         }
-        read.attempts.keep(&chosen, probe);
+        read.attempts.keep_probe(&chosen, probe);
         let routed = RoutedRequest { read, chosen };
-        return Ok(Turn::Late(Box::new(LateRequest { routed, expired: *admitted, checkout, backoff: Duration::ZERO })));
+        return Ok(CallOutcome::Late(Box::new(LateRequest {
+            routed,
+            expired: *admitted,
+            checkout,
+            backoff: Duration::ZERO,
+        })));
     }
     let given = match read.origin.batch_line() {
         Some(line) => line.before_call(&outgoing.path, &outgoing.written.body).await?.map(Box::new),
@@ -82,72 +92,72 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
 }
 
 /// Delivers the response, repeats the call or routes the request again, according to the call's verdict.
-async fn apply_verdict(app: &App, routed: RoutedRequest, sent: Sent, context: &mut RequestContext) -> Turn {
+async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context: &mut RequestContext) -> CallOutcome {
     let RoutedRequest { mut read, chosen } = routed;
-    let Sent { mut call, mut terms, outcome } = sent;
+    let SentCall { mut call, mut terms, outcome } = sent;
     read.attempts.calls = read.attempts.calls.saturating_add(1);
-    let facts = facts(&read, &chosen, &call, &outcome);
+    let facts = call_facts(&read, &chosen, &call, &outcome);
     let verdict = verdict(&facts);
     log_failure(&read, context, &outcome);
     let failed = match outcome {
         Ok(answer) if verdict == Verdict::Deliver => {
-            read.attempts.answered(&read.fit.found.pool, &chosen);
+            read.attempts.record_response(&read.fit.found.pool, &chosen);
             terms.cache = cache_step(&mut read, &chosen);
-            terms.on_line = is_on_socket(&read).then(|| on_line(&read, &chosen));
-            return Turn::Answered(Box::new(RunningCall { call, answer, terms }));
+            terms.on_line = is_on_socket(&read).then(|| socket_call_info(&read, &chosen));
+            return CallOutcome::Answered(Box::new(RunningCall { call, answer, terms }));
         }
         Ok(answer) => {
-            call.is_not_the_last();
-            let refused = Ending::Answered { http_status: answer.status().as_u16(), usage: Usage::default() };
+            call.mark_not_final();
+            let refused = CallEnding::Answered { http_status: answer.status().as_u16(), usage: Usage::default() };
             // The supplier's pass is spent, which is not a failure of the target.
             if let Verdict::Again(why) = verdict {
-                read.attempts.repeats.note(why);
+                read.attempts.repeats.record(why);
                 call.end(refused);
                 Box::pin(market::renew(app, &chosen.target)).await;
-                return Turn::Again(read);
+                return CallOutcome::Again(read);
             }
             let response = if facts.key_is_refused {
-                log_refused_key(&read, &chosen);
+                log_rejected_key(&read, &chosen);
                 call.end(refused);
                 Err(Error::UpstreamKey)
             } else {
                 // Read the body, because the client receives it if no later attempt succeeds.
-                Box::pin(relay::refusal(&app.client, call, answer, terms)).await
+                Box::pin(relay::relay_error(&app.client, call, answer, terms)).await
             };
-            FinalFailure { response, ended: Some(RequestEnd::Refused) }
+            FinalFailure { response, ended: Some(RequestOutcome::Refused) }
         }
-        Err(BrokenCall { ending, failed, .. }) => {
-            call.is_not_the_last();
+        Err(FailedCall { ending, failed, .. }) => {
+            call.mark_not_final();
             if let Verdict::Again(why) = verdict {
-                return repeat(RoutedRequest { read, chosen }, call, why);
+                return prepare_resend(RoutedRequest { read, chosen }, call, why);
             }
             call.gate().give_up_resending();
             call.end(ending);
             context.was_charged |= context.was_sent && failed.response.is_err();
             if verdict == Verdict::Deliver {
-                return Turn::Failed(Box::new(failed));
+                return CallOutcome::Failed(Box::new(failed));
             }
             failed
         }
     };
-    read.attempts.failed(&chosen, failed);
-    Turn::Again(read)
+    read.attempts.record_failure(&chosen, failed);
+    CallOutcome::Again(read)
 }
 
 /// Ends a call that its target did not process, so that the request can be sent again.
-fn repeat(mut routed: RoutedRequest, call: Call, why: Repeat) -> Turn {
+fn prepare_resend(mut routed: RoutedRequest, call: Call, why: ResendReason) -> CallOutcome {
     let attempts = &mut routed.read.attempts;
     let backoff = attempts.repeats.backoff(why);
-    attempts.repeats.note(why);
-    if why != Repeat::OtherConnection {
-        attempts.keep(&routed.chosen, call.take_probe());
+    attempts.repeats.record(why);
+    if why != ResendReason::OtherConnection {
+        attempts.keep_probe(&routed.chosen, call.take_probe());
     }
-    let is_renewable = matches!(call.passed(), Passed::TooLate | Passed::Unprocessed(_));
+    let is_renewable = matches!(call.gate_status(), GateStatus::TooLate | GateStatus::Unprocessed(_));
     let expired = call.gate().lock().admitted.take_if(|_| is_renewable);
-    call.end(Ending::Unread);
+    call.end(CallEnding::Unread);
     match expired {
-        Some(expired) => Turn::Late(Box::new(LateRequest { routed, expired, checkout: None, backoff })),
-        None => Turn::Again(routed.read),
+        Some(expired) => CallOutcome::Late(Box::new(LateRequest { routed, expired, checkout: None, backoff })),
+        None => CallOutcome::Again(routed.read),
     }
 }
 
@@ -166,48 +176,48 @@ fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<Cache
 }
 
 fn is_on_socket(read: &ReadRequest) -> bool {
-    read.asked.kind.is_some_and(|kind| kind.sent == endpoints::Sent::Socket)
+    read.asked.kind.is_some_and(|kind| kind.sent == endpoints::RequestEncoding::Socket)
 }
 
-fn on_line(read: &ReadRequest, chosen: &ChosenTarget) -> Box<OnLine> {
+fn socket_call_info(read: &ReadRequest, chosen: &ChosenTarget) -> Box<SocketCallInfo> {
     let fit = &read.fit;
     let target = chosen.target.clone();
-    let attached = endpoints::Attached { tokens: fit.prompt_tokens, ..endpoints::Attached::default() };
+    let attached = endpoints::Attachments { tokens: fit.prompt_tokens, ..endpoints::Attachments::default() };
     let asked = read.asked.head.model.as_str().into();
-    let line = Line { asked, found: fit.found.clone(), model: fit.model.clone(), target, attached };
-    Box::new(OnLine {
+    let line = RealtimeRoute { asked, found: fit.found.clone(), model: fit.model.clone(), target, attached };
+    Box::new(SocketCallInfo {
         line,
         body: read.body.clone(),
         cap: fit.cap,
-        output_max: fit.output_max_at_worst().max(fit.cap.unwrap_or(0)),
+        output_max: fit.worst_case_output().max(fit.cap.unwrap_or(0)),
     })
 }
 
 /// Encodes the request for its target and checks the target's circuit breaker. Returns `None` if the target cannot
 /// serve this request.
-async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<(Outgoing, Option<Probe>)> {
+async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<(EncodedRequest, Option<Probe>)> {
     if let Some(CacheStep::Hit { cache_write_percent, .. }) = read.cache.as_deref() {
         let wire = read.asked.wire;
         let written = UpstreamBody::default();
         let cache_write_percent = *cache_write_percent;
-        return Some((Outgoing { wire, path: String::new(), written, cache_write_percent }, None));
+        return Some((EncodedRequest { wire, path: String::new(), written, cache_write_percent }, None));
     }
     let request_max = read.fit.found.pool.request_max;
     if chosen.target.cloud.is_some()
         && let Err(error) = Box::pin(app.client.await_token(&chosen.target)).await
     {
-        read.attempts.unfit(chosen, error);
+        read.attempts.mark_ineligible(chosen, error);
         return None;
     }
-    let prepared = match read.ahead.outgoing(read.source(), &chosen.target).await {
-        Ok(outgoing) if read.is_for_service() => Ok((outgoing, None)),
+    let prepared = match read.ahead.encode_for(read.source(), &chosen.target).await {
+        Ok(outgoing) if read.uses_batch_service() => Ok((outgoing, None)),
         Ok(outgoing) => {
-            let passed = read.attempts.pass(chosen, &app.routing_policy.circuits, request_max).await;
+            let passed = read.attempts.check_circuit(chosen, &app.routing_policy.circuits, request_max).await;
             passed.map(|probe| (outgoing, probe))
         }
         Err(error) => Err(error),
     };
-    prepared.map_err(|error| read.attempts.unfit(chosen, error)).ok()
+    prepared.map_err(|error| read.attempts.mark_ineligible(chosen, error)).ok()
 }
 
 /// Sends an admitted request and waits for the response headers.
@@ -221,15 +231,15 @@ async fn send(
     app: &App,
     read: &mut ReadRequest,
     chosen: &ChosenTarget,
-    (admitted, probe, checkout): (Box<Admitted>, Option<Probe>, Option<Checkout>),
-    (outgoing, given): (Outgoing, Option<Box<Response<Bytes>>>),
+    (admitted, probe, checkout): (Box<AdmissionPermit>, Option<Probe>, Option<Checkout>),
+    (outgoing, given): (EncodedRequest, Option<Box<Response<Bytes>>>),
     context: &mut RequestContext,
-) -> Result<Sent, Error> {
-    let Outgoing { wire, path, written, cache_write_percent } = outgoing;
+) -> Result<SentCall, Error> {
+    let EncodedRequest { wire, path, written, cache_write_percent } = outgoing;
     let UpstreamBody { body, turned, left_out, changed } = written;
     let target = &chosen.target;
     (context.provider, context.id_at_provider) = (Some(target.name.clone()), None);
-    app.metrics.left_out(&left_out);
+    app.metrics.record_dropped_fields(&left_out);
     (context.left_out, context.changed) = (left_out, changed);
     let deadline = read.attempts.deadline(read.fit.found.pool.request_max);
     let read = &*read;
@@ -240,7 +250,7 @@ async fn send(
     }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
     attach_pass(app, read, target, &body, &mut headers, context).await;
-    let mut terms = Box::new(terms(read, (wire, turned), context, deadline));
+    let mut terms = Box::new(relay_options(read, (wire, turned), context, deadline));
     terms.lasts = pool.streams_last.then(|| app.board.clone());
     let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
     call_terms.decision = take_decision(context, target, &call_terms.price, given.is_some());
@@ -248,7 +258,7 @@ async fn send(
         headers.insert(TRACEPARENT, trace.header());
     }
     // The intent is written before the request is sent, so that the call is still charged after a crash.
-    let open = app.journal.intent(intent(read, &admitted, target, context)).map_err(|cause| {
+    let open = app.journal.record_intent(intent(read, &admitted, target, context)).map_err(|cause| {
         tracing::error!(request_id = %context.arrival.id, %cause, "failed to write to the usage journal");
         Error::JournalUnavailable
     })?;
@@ -257,39 +267,39 @@ async fn send(
         context.called.set();
     }
     let began_us = base::clock::boot_us();
-    let begins_by = begins_by(app, read, chosen, &call, terms.deadline);
+    let begins_by = first_token_deadline(app, read, chosen, &call, terms.deadline);
     let is_here = read.is_cached() || read.origin.is_realtime() || given.is_some();
     let mut outcome = if let Some(response) = given {
-        call.gate().pass_answered();
+        call.gate().pass_responded();
         Ok(response.map(Into::into))
     } else if is_here {
         // The response is already available, or the socket's owner will request it.
-        call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable)
+        call.gate().try_pass().then(UpstreamResponse::default).ok_or(Error::UpstreamUnreachable)
     } else if read.asked.kind.is_some() {
-        Box::pin(send_kind(app, (read, chosen, checkout), (&path, headers, body), &call, begins_by)).await
+        Box::pin(send_to_endpoint(app, (read, chosen, checkout), (&path, headers, body), &call, begins_by)).await
     } else {
         let destination = Destination { target, replica };
         app.client.send((destination, checkout), &path, headers, body.into(), call.gate(), begins_by).await
     };
     if let (Some(replica), Err(Error::UpstreamUnreachable)) = (replica, &outcome)
-        && call.passed() == Passed::NotYet
+        && call.gate_status() == GateStatus::NotYet
     {
-        app.replicas.note_unreachable(&pool.label, replica.id);
+        app.replicas.mark_unreachable(&pool.label, replica.id);
     }
     let mut broken = None;
     if let Some(answer) = outcome.as_mut().ok().filter(|_| !is_here) {
         record_provider_id(app, answer, &mut call, context);
-        app.metrics.upstream_began(&target.name, base::clock::boot_us().saturating_sub(began_us));
+        app.metrics.record_first_byte(&target.name, base::clock::boot_us().saturating_sub(began_us));
         broken = read_ahead(app, read, answer, &mut terms, &call, begins_by).await;
     }
     upstream::record_provider_limits(&app.admission, pool, target, &outcome).await;
     context.outside_us += base::clock::boot_us().saturating_sub(began_us);
-    context.was_sent = call.passed() == Passed::Yes;
+    context.was_sent = call.gate_status() == GateStatus::Yes;
     let outcome = match outcome {
         Ok(answer) => broken.map_or(Ok(answer), Err),
-        Err(error) => Err(BrokenCall::without_answer(error, call.passed())),
+        Err(error) => Err(FailedCall::without_response(error, call.gate_status())),
     };
-    Ok(Sent { call, terms, outcome })
+    Ok(SentCall { call, terms, outcome })
 }
 
 /// Adds the marketplace pass to the headers of a call to a supplier, and records the deal.
@@ -297,7 +307,7 @@ async fn attach_pass(
     app: &App,
     read: &ReadRequest,
     target: &Arc<Target>,
-    body: &Pieces,
+    body: &SegmentedBytes,
     headers: &mut HeaderMap,
     context: &mut RequestContext,
 ) {
@@ -324,16 +334,16 @@ fn take_decision(
     let mut decision = context.decision.take()?;
     decision.head.terms.target = Some(target.name.clone());
     decision.head.terms.price =
-        if uses_batch_service { decision_record::price_at_service(price) } else { decision_record::price(price) };
+        if uses_batch_service { decision_record::batch_service_price(price) } else { decision_record::price(price) };
     Some(decision)
 }
 
 /// Records that the upstream has responded, together with the provider's request ID.
-fn record_provider_id(app: &App, response: &Answer, call: &mut Call, context: &mut RequestContext) {
-    context.id_at_provider = upstream::id_at_provider(response.headers()).cloned();
+fn record_provider_id(app: &App, response: &UpstreamResponse, call: &mut Call, context: &mut RequestContext) {
+    context.id_at_provider = upstream::provider_request_id(response.headers()).cloned();
     // Builds before release 3 cannot read a journal that contains this ID.
     let journaled = context.id_at_provider.as_ref().filter(|_| app.admission.has_release(3));
-    call.has_answer(journaled.and_then(|id| id.to_str().ok()));
+    call.mark_responded(journaled.and_then(|id| id.to_str().ok()));
 }
 
 /// Reads enough of a response to detect a failure behind a success status, and returns that failure. A request can be
@@ -341,38 +351,38 @@ fn record_provider_id(app: &App, response: &Answer, call: &mut Call, context: &m
 async fn read_ahead(
     app: &App,
     read: &ReadRequest,
-    response: &mut Answer,
-    terms: &mut Terms,
+    response: &mut UpstreamResponse,
+    terms: &mut RelayOptions,
     call: &Call,
     first_token_deadline: Instant,
-) -> Option<BrokenCall> {
+) -> Option<FailedCall> {
     let is_stream = relay::is_stream(response);
-    let is_buffered = !is_stream && !relay::is_sound(terms, response.headers()) && !is_on_socket(read);
+    let is_buffered = !is_stream && !relay::is_audio(terms, response.headers()) && !is_on_socket(read);
     if is_buffered && response.status().is_success() {
-        Box::pin(await_whole(app, response, terms, call)).await
-    } else if is_stream && read.attempts.has_others(&read.fit.found.pool, &app.routing_policy) {
+        Box::pin(buffer_response(app, response, terms, call)).await
+    } else if is_stream && read.attempts.can_retry(&read.fit.found.pool, &app.routing_policy) {
         // Delaying a stream is worthwhile only if another target could serve it.
-        Box::pin(await_first_words(app, response, terms, first_token_deadline)).await
+        Box::pin(await_first_token(app, response, terms, first_token_deadline)).await
     } else {
         None
     }
 }
 
 /// Sends a call to an endpoint type as JSON, as a multipart form with files, or as a WebSocket upgrade.
-async fn send_kind(
+async fn send_to_endpoint(
     app: &App,
     (read, chosen, checkout): (&ReadRequest, &ChosenTarget, Option<Checkout>),
-    (path, mut headers, body): (&str, HeaderMap, Pieces),
+    (path, mut headers, body): (&str, HeaderMap, SegmentedBytes),
     call: &Call,
     until: Instant,
-) -> Result<Answer, Error> {
+) -> Result<UpstreamResponse, Error> {
     if is_on_socket(read) {
         return app.client.open_socket((&chosen.target, path), headers, call.gate(), until).await;
     }
     let payload = match &read.upload {
         Some(upload) => {
             headers.insert(CONTENT_TYPE, upload.content_type());
-            Payload { pieces: upload.fields(&body.joined()).into(), upload: Some(upload.clone()) }
+            Payload { pieces: upload.encode_fields(&body.to_bytes()).into(), upload: Some(upload.clone()) }
         }
         None => body.into(),
     };
@@ -380,7 +390,7 @@ async fn send_kind(
     app.client.send((destination, checkout), path, headers, payload, call.gate(), until).await
 }
 
-fn log_refused_key(read: &ReadRequest, chosen: &ChosenTarget) {
+fn log_rejected_key(read: &ReadRequest, chosen: &ChosenTarget) {
     let sentence = match chosen.target.identity() {
         Some(_) => {
             "the cloud provider rejected the gateway's identity for this target; run `gateway model test` to \
@@ -392,11 +402,11 @@ fn log_refused_key(read: &ReadRequest, chosen: &ChosenTarget) {
 }
 
 /// Logs a failed call with the client's request ID and the provider's request ID.
-fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<Answer, BrokenCall>) {
+fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<UpstreamResponse, FailedCall>) {
     let status = match outcome {
         Ok(answer) if answer.status().is_success() => return,
         Ok(answer) => answer.status().as_u16(),
-        Err(BrokenCall { came: Came::Failed { status }, .. }) => status.as_u16(),
+        Err(FailedCall { came: UpstreamResult::Failed { status }, .. }) => status.as_u16(),
         // A call without a response is logged when the request completes.
         Err(_) => return,
     };
@@ -413,22 +423,27 @@ fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<An
     }
 }
 
-fn facts(read: &ReadRequest, chosen: &ChosenTarget, call: &Call, outcome: &Result<Answer, BrokenCall>) -> CallFacts {
+fn call_facts(
+    read: &ReadRequest,
+    chosen: &ChosenTarget,
+    call: &Call,
+    outcome: &Result<UpstreamResponse, FailedCall>,
+) -> CallFacts {
     let is_supplier = chosen.target.supplier.is_some();
     let is_without_credit =
-        outcome.as_ref().is_ok_and(|answer| answer.extensions().get::<upstream::WithoutCredit>().is_some());
+        outcome.as_ref().is_ok_and(|answer| answer.extensions().get::<upstream::OutOfCreditMarker>().is_some());
     let (came, key_is_refused) = match outcome {
         Ok(answer) => {
             let status = answer.status();
             let may_retry = answer.headers().get("x-should-retry").is_none_or(|value| value != "false");
-            let key_is_refused = !is_supplier && chosen.target.refuses_key(status, read.caller.key_id);
-            (Came::Answer { status, may_retry }, key_is_refused)
+            let key_is_refused = !is_supplier && chosen.target.is_key_rejection(status, read.caller.key_id);
+            (UpstreamResult::Answer { status, may_retry }, key_is_refused)
         }
         Err(broken) => (broken.came, false),
     };
     CallFacts {
         came,
-        passed: call.passed(),
+        passed: call.gate_status(),
         is_supplier,
         key_is_refused,
         is_without_credit,

@@ -2,25 +2,25 @@
 //! or the complete response.
 
 use super::ReadRequest;
-use super::verdict::{Came, may_be_mended};
-use crate::relay::{self, Terms};
+use super::verdict::{UpstreamResult, is_retryable};
+use crate::relay::{self, RelayOptions};
 use crate::request_encoding::EchoedParts;
-use crate::settlement::{Call, CallTerms, EndedBy, Ending};
+use crate::settlement::{Call, CallEnding, CallTerms, InterruptSource};
 use dialects::chat::Usage;
 use dialects::tokens::Meter;
-use dialects::{FailedAnswer, Meta, Turned, Wire};
-use engine::admission::Admitted;
+use dialects::{FailedResponse, ResponseMeta, Rewrites, Wire};
+use engine::admission::AdmissionPermit;
 use engine::app::App;
 use engine::attempts::{ChosenTarget, FinalFailure};
 use engine::envelope;
 use engine::error::Error;
-use engine::metrics::RequestEnd;
+use engine::metrics::RequestOutcome;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
 use engine::screening::CallFindings;
-use engine::send_gate::Passed;
+use engine::send_gate::GateStatus;
 use engine::traces::CallTrace;
-use engine::upstream::Answer;
+use engine::upstream::UpstreamResponse;
 use http::StatusCode;
 use std::time::Duration;
 use store::usage::{CallId, Intent};
@@ -30,31 +30,31 @@ use tokio::time::Instant;
 const UNCAPPED_MAX: u64 = 1_000_000;
 
 /// A call that produced no response that can be relayed to the client.
-pub(super) struct BrokenCall {
-    pub(super) came: Came,
-    pub(super) ending: Ending,
+pub(super) struct FailedCall {
+    pub(super) came: UpstreamResult,
+    pub(super) ending: CallEnding,
     /// The failure that the client receives if no other attempt succeeds.
     pub(super) failed: FinalFailure,
 }
 
-impl BrokenCall {
+impl FailedCall {
     /// Creates a call that failed with `error`. `passed` is the request's state at the send gate.
-    pub(super) fn without_answer(error: Error, passed: Passed) -> Self {
+    pub(super) fn without_response(error: Error, passed: GateStatus) -> Self {
         let came = match &error {
-            Error::UpstreamClosed => Came::Closed,
+            Error::UpstreamClosed => UpstreamResult::Closed,
             Error::UpstreamUnreachable
             | Error::UpstreamCut
             | Error::UpstreamTimeout
             | Error::UpstreamToken
-            | Error::UpstreamProject => Came::Nothing { may_be_repeated: true },
-            _ => Came::Nothing { may_be_repeated: false },
+            | Error::UpstreamProject => UpstreamResult::Nothing { may_be_repeated: true },
+            _ => UpstreamResult::Nothing { may_be_repeated: false },
         };
-        let ending = Ending::Unknown { by: EndedBy::of(&error) };
+        let ending = CallEnding::Unknown { by: InterruptSource::from_error(&error) };
         let (error, ended) = match passed {
-            Passed::Yes => (error, Some(RequestEnd::Cut)),
-            Passed::NotYet | Passed::Unprocessed(_) => (error, None),
-            Passed::TooLate => (Error::NodeOverloaded, None),
-            Passed::Barred => (Error::CircuitOpen { retry_after: Duration::from_secs(1) }, None),
+            GateStatus::Yes => (error, Some(RequestOutcome::Cut)),
+            GateStatus::NotYet | GateStatus::Unprocessed(_) => (error, None),
+            GateStatus::TooLate => (Error::NodeOverloaded, None),
+            GateStatus::Barred => (Error::CircuitOpen { retry_after: Duration::from_secs(1) }, None),
         };
         Self { came, ending, failed: FinalFailure { response: Err(error), ended } }
     }
@@ -62,7 +62,7 @@ impl BrokenCall {
 
 /// Returns the deadline for the response to start. A trial call, which tests whether a target has recovered, gets a
 /// shorter deadline if another target can serve the request.
-pub(super) fn begins_by(
+pub(super) fn first_token_deadline(
     app: &App,
     read: &ReadRequest,
     chosen: &ChosenTarget,
@@ -74,41 +74,42 @@ pub(super) fn begins_by(
     if !call.is_trial() || !read.attempts.has_spare(pool, circuits, chosen) {
         return deadline;
     }
-    deadline.min(Instant::now() + chosen.target.responsiveness.trial_lasts(read.asked.head.stream))
+    deadline.min(Instant::now() + chosen.target.responsiveness.trial_timeout(read.asked.head.stream))
 }
 
 /// Waits for the first token of a stream.
 ///
 /// Returns a failed call if the stream fails before the first token, or if nothing arrives by `begins_by` and that time
 /// is earlier than the overall deadline.
-pub(super) async fn await_first_words(
+pub(super) async fn await_first_token(
     app: &App,
-    answer: &mut Answer,
-    terms: &mut Terms,
+    answer: &mut UpstreamResponse,
+    terms: &mut RelayOptions,
     begins_by: Instant,
-) -> Option<BrokenCall> {
+) -> Option<FailedCall> {
     // The client receives pings while waiting, unless it requested a JSON array (`early.rs`).
     let silence_max = if terms.meta.is_array { app.client.ping_after } else { app.client.idle_max };
     let until = begins_by.min(Instant::now() + silence_max);
-    let first = relay::listen(&app.client, (terms.upstream, terms.kind.is_some()), answer.body_mut(), until).await;
+    let first =
+        relay::read_until_content(&app.client, (terms.upstream, terms.kind.is_some()), answer.body_mut(), until).await;
     let http_status = answer.status().as_u16();
     let broken = |ending, response, ended| {
         let failed = FinalFailure { response, ended: Some(ended) };
-        Some(BrokenCall { came: Came::Failed { status: StatusCode::BAD_GATEWAY }, ending, failed })
+        Some(FailedCall { came: UpstreamResult::Failed { status: StatusCode::BAD_GATEWAY }, ending, failed })
     };
     let is_late = begins_by < terms.deadline && first.chunks.is_empty() && Instant::now() >= begins_by;
     if first.is_cut || is_late {
         let usage = Usage { prompt: terms.meta.prompt_tokens, ..Usage::default() };
         let error = if is_late { Error::UpstreamTimeout } else { Error::UpstreamCut };
-        let ending = Ending::Cut { http_status, usage, by: EndedBy::of(&error) };
-        return broken(ending, Err(error), RequestEnd::Cut);
+        let ending = CallEnding::Cut { http_status, usage, by: InterruptSource::from_error(&error) };
+        return broken(ending, Err(error), RequestOutcome::Cut);
     }
     let status = first.failure.as_ref().and_then(|failure| StatusCode::from_u16(failure.status).ok());
     match (first.failure, status) {
-        (Some(failure), Some(status)) if may_be_mended(status) => {
-            let ending = Ending::Answered { http_status: status.as_u16(), usage: Usage::default() };
+        (Some(failure), Some(status)) if is_retryable(status) => {
+            let ending = CallEnding::Answered { http_status: status.as_u16(), usage: Usage::default() };
             let response = envelope::respond_failure(&failure, terms.client.family(), terms.id);
-            broken(ending, Ok(response), RequestEnd::Refused)
+            broken(ending, Ok(response), RequestOutcome::Refused)
         }
         _ => {
             terms.first = first.chunks;
@@ -119,28 +120,33 @@ pub(super) async fn await_first_words(
 
 /// Buffers a non-streaming response. A truncated response or an error body counts as a failed call, because nothing has
 /// been sent to the client yet.
-pub(super) async fn await_whole(app: &App, answer: &mut Answer, terms: &Terms, call: &Call) -> Option<BrokenCall> {
+pub(super) async fn buffer_response(
+    app: &App,
+    answer: &mut UpstreamResponse,
+    terms: &RelayOptions,
+    call: &Call,
+) -> Option<FailedCall> {
     let body = std::mem::take(answer.body_mut());
     let whole = match relay::collect(&app.client, body, terms.deadline, app.client.first_byte_max).await {
         Ok(whole) => whole,
-        Err(error) => return Some(BrokenCall::without_answer(error, Passed::Yes)),
+        Err(error) => return Some(FailedCall::without_response(error, GateStatus::Yes)),
     };
     // For other endpoint types, as for embeddings, only an explicit error counts as a failure.
     let (client, upstream) =
         terms.kind.map_or((terms.client, terms.upstream), |_| (Wire::Embeddings, Wire::Embeddings));
-    let Some(FailedAnswer { failure, usage }) = dialects::failed_answer(client, upstream, &whole) else {
+    let Some(FailedResponse { failure, usage }) = dialects::detect_failed_response(client, upstream, &whole) else {
         *answer.body_mut() = whole.into();
         return None;
     };
     let status = StatusCode::from_u16(failure.status).ok().filter(|status| !status.is_success());
     let status = status.unwrap_or(StatusCode::BAD_GATEWAY);
     // Providers do not bill for an error unless it reports usage.
-    let usage = usage.map_or_else(Usage::default, |usage| call.bounded(usage));
+    let usage = usage.map_or_else(Usage::default, |usage| call.clamp_usage(usage));
     let response = envelope::respond_failure(&failure, terms.client.family(), terms.id);
-    Some(BrokenCall {
-        came: Came::Failed { status },
-        ending: Ending::Answered { http_status: status.as_u16(), usage },
-        failed: FinalFailure { response: Ok(response), ended: Some(RequestEnd::Refused) },
+    Some(FailedCall {
+        came: UpstreamResult::Failed { status },
+        ending: CallEnding::Answered { http_status: status.as_u16(), usage },
+        failed: FinalFailure { response: Ok(response), ended: Some(RequestOutcome::Refused) },
     })
 }
 
@@ -158,7 +164,7 @@ pub(super) fn call_terms(
     let is_screened = read.screening.is_some() || !context.findings.is_empty();
     let findings = || CallFindings::new(context.findings.clone(), app.firewall_counts.clone(), read.caller.team);
     let target = &chosen.target;
-    let of_target = fit.target_prices.at(&chosen.target);
+    let of_target = fit.target_prices.for_target(&chosen.target);
     let price = of_target.or(fit.of_kind.as_ref().map(|of| &of.price)).unwrap_or(&fit.price);
     let is_priced =
         read.asked.kind.filter(|kind| !kind.is_like_chat()).map_or(price.is_known(), |kind| price.covers(kind));
@@ -177,26 +183,26 @@ pub(super) fn call_terms(
         cached_percent: (app.admission.waits_for_providers() && !read.is_cached())
             .then_some(chosen.target.cached_percent),
         worst_nano_usd: read.session.as_ref().map(|_| fit.spend.cost_nano_usd),
-        learns: fit.learns(head.choices),
+        learns: fit.usage_learner(head.choices),
         trial: chosen.trial.clone(),
         findings: is_screened.then(|| Box::new(findings())),
-        trace: context.trace.as_ref().map(|request| CallTrace::begin(request, read.asked.operation())),
+        trace: context.trace.as_ref().map(|request| CallTrace::start(request, read.asked.operation())),
         deal: context.deal.clone(),
         decision: None,
         batch: read.origin.batch_line().cloned(),
     }
 }
 
-pub(super) fn terms(
+pub(super) fn relay_options(
     read: &ReadRequest,
-    (upstream, turned): (Wire, Turned),
+    (upstream, turned): (Wire, Rewrites),
     context: &RequestContext,
     deadline: Instant,
-) -> Terms {
+) -> RelayOptions {
     let head = &read.asked.head;
     let id = context.arrival.id;
-    let EchoedParts { tools: (namespaces, custom), echo, is_base64 } = read.ahead.repeated(read.source());
-    let meta = Meta {
+    let EchoedParts { tools: (namespaces, custom), echo, is_base64 } = read.ahead.echoed_parts(read.source());
+    let meta = ResponseMeta {
         id: id.to_string().trim_start_matches("req_").to_owned(),
         created_s: base::clock::wall_us() / 1_000_000,
         model: head.model.clone(),
@@ -207,7 +213,7 @@ pub(super) fn terms(
         namespaces,
         custom,
     };
-    Terms {
+    RelayOptions {
         id,
         client: read.asked.wire,
         upstream,
@@ -227,7 +233,12 @@ pub(super) fn terms(
     }
 }
 
-pub(super) fn intent(read: &ReadRequest, admitted: &Admitted, target: &Target, context: &RequestContext) -> Intent {
+pub(super) fn intent(
+    read: &ReadRequest,
+    admitted: &AdmissionPermit,
+    target: &Target,
+    context: &RequestContext,
+) -> Intent {
     Intent {
         call: CallId { request: context.arrival.id, call: read.attempts.calls },
         incarnation: admitted.incarnation,
@@ -248,7 +259,7 @@ pub(super) fn intent(read: &ReadRequest, admitted: &Admitted, target: &Target, c
         // session, it is charged the full reservation.
         cost_reserved_nano_usd: match read.session {
             Some(_) => admitted.spend.cost_nano_usd,
-            None => admitted.spend.cost_nano_usd.min(read.fit.expected().cost_nano_usd),
+            None => admitted.spend.cost_nano_usd.min(read.fit.expected_spend().cost_nano_usd),
         },
         counted: admitted.counted,
         started_wall_us: base::clock::wall_us(),

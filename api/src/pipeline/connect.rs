@@ -4,9 +4,9 @@
 //! exchanges its admission for a new one, ahead of the queue. It is not routed again, so this uses no retry.
 
 use super::admit::admit;
-use super::{Denied, ReadRequest, ReadyRequest, RoutedRequest, decision_record};
-use dialects::endpoints::Sent;
-use engine::admission::{Admitted, ExpiredAdmission, Refusal};
+use super::{AdmissionDenial, ReadRequest, ReadyRequest, RoutedRequest, decision_record};
+use dialects::endpoints::RequestEncoding;
+use engine::admission::{AdmissionPermit, ExpiredAdmission, Rejection};
 use engine::app::App;
 use engine::attempts::ChosenTarget;
 use engine::circuits::CircuitStatus;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 /// The time for which a request keeps its connection while it waits for a renewal. After that the connection returns to the pool, still open, so
 /// that queued requests do not each hold one. A renewal takes 2.5 round trips to the leader at most, which is far less.
-const KEEP_CONNECTION_FOR: Duration = Duration::from_secs(2);
+const CONNECTION_HOLD_TIME: Duration = Duration::from_secs(2);
 
 /// The least time that a renewal may wait. The expired admission may not be refunded in full, and a rate limit takes up to a minute to
 /// refill for the largest request that it admits.
@@ -32,7 +32,7 @@ const CONCURRENCY_POLL: Duration = Duration::from_millis(100);
 /// A request that was admitted but not processed by its target.
 pub(super) struct LateRequest {
     pub(super) routed: RoutedRequest,
-    pub(super) expired: Admitted,
+    pub(super) expired: AdmissionPermit,
     /// The connection that the request waited for.
     pub(super) checkout: Option<Checkout>,
     /// The pause before the renewal.
@@ -52,11 +52,11 @@ pub(super) struct Renewal {
 impl Renewal {
     /// Returns the wait before another try, if `refusal` is a rate or concurrency limit of the caller. The caller was within its limits
     /// when the request was first admitted, so the request waits instead of being rejected.
-    pub(super) fn retry_after(&self, refusal: &Refusal) -> Option<Duration> {
+    pub(super) fn retry_after(&self, refusal: &Rejection) -> Option<Duration> {
         let wait = match refusal {
-            Refusal::Tenant { dimension: Dimension::Quota(_), .. } => return None,
-            Refusal::Tenant { dimension: Dimension::Concurrent, .. } => CONCURRENCY_POLL,
-            Refusal::Tenant { retry_after, .. } => *retry_after,
+            Rejection::Tenant { dimension: Dimension::Quota(_), .. } => return None,
+            Rejection::Tenant { dimension: Dimension::Concurrent, .. } => CONCURRENCY_POLL,
+            Rejection::Tenant { retry_after, .. } => *retry_after,
             _ => return None,
         };
         (Instant::now() + wait < self.until).then_some(wait)
@@ -66,8 +66,9 @@ impl Renewal {
 /// Returns whether the request needs a pooled connection. Requests served from the cache, by a batch service or over a
 /// WebSocket do not.
 fn needs_connection(read: &ReadRequest) -> bool {
-    let is_websocket = read.origin.is_realtime() || read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
-    !is_websocket && !read.is_cached() && !read.is_for_service()
+    let is_websocket =
+        read.origin.is_realtime() || read.asked.kind.is_some_and(|kind| kind.sent == RequestEncoding::Socket);
+    !is_websocket && !read.is_cached() && !read.uses_batch_service()
 }
 
 /// Opens a connection before admission, if none is free and renewing this request's admission would waste much of a rate limit.
@@ -88,7 +89,7 @@ pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget
 }
 
 /// The connection of a request.
-pub(super) struct Connected {
+pub(super) struct ConnectOutcome {
     pub(super) checkout: Option<Checkout>,
     /// Whether no connection was free at first.
     pub(super) has_waited: bool,
@@ -101,13 +102,13 @@ pub(super) async fn connect(
     chosen: &ChosenTarget,
     kept: Option<Checkout>,
     context: &mut RequestContext,
-) -> Connected {
+) -> ConnectOutcome {
     let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.at.as_deref() };
     if !needs_connection(read) || !destination.is_remote() {
-        return Connected { checkout: None, has_waited: false };
+        return ConnectOutcome { checkout: None, has_waited: false };
     }
     if let Some(checkout) = app.client.try_checkout(destination, kept) {
-        return Connected { checkout: Some(checkout), has_waited: false };
+        return ConnectOutcome { checkout: Some(checkout), has_waited: false };
     }
     let started = Instant::now();
     let mut pending = PendingDecision { app, decision: context.decision.take() };
@@ -117,7 +118,7 @@ pub(super) async fn connect(
     // This time counts neither as the gateway's overhead nor against the request's maximum queue time.
     context.outside_us += u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     read.wait_until = read.wait_until.map(|until| until + elapsed);
-    Connected { checkout, has_waited: true }
+    ConnectOutcome { checkout, has_waited: true }
 }
 
 /// Records the admission decision of a request whose client disconnects while the connection is opening.
@@ -129,7 +130,7 @@ struct PendingDecision<'a> {
 impl Drop for PendingDecision<'_> {
     fn drop(&mut self) {
         if let Some(decision) = self.decision.take() {
-            self.app.decisions.left(*decision);
+            self.app.decisions.record_disconnect(*decision);
         }
     }
 }
@@ -139,10 +140,10 @@ pub(super) async fn renew(
     app: &App,
     late: Box<LateRequest>,
     context: &mut RequestContext,
-) -> Result<ReadyRequest, Denied> {
+) -> Result<ReadyRequest, AdmissionDenial> {
     let LateRequest { mut routed, expired, mut checkout, backoff } = *late;
     // Encoding must not use up the new admission. An error here occurs again when the request is sent.
-    let _ = routed.read.write_ahead(&routed.chosen.target).await;
+    let _ = routed.read.encode_early(&routed.chosen.target).await;
     if !backoff.is_zero() {
         tokio::time::sleep(backoff).await;
     }
@@ -153,7 +154,7 @@ pub(super) async fn renew(
         until: Instant::now() + routed.read.max_wait.max(RENEWAL_WAIT_MIN),
     }));
     let mut renewing = pin!(admit(app, routed, context));
-    let renewed = match tokio::time::timeout(KEEP_CONNECTION_FOR, &mut renewing).await {
+    let renewed = match tokio::time::timeout(CONNECTION_HOLD_TIME, &mut renewing).await {
         Ok(renewed) => renewed,
         Err(_) => {
             checkout = None;

@@ -1,9 +1,9 @@
 //! Extracts the end user during pipeline step 2, for keys whose requests specify end users. The gateway accounts usage
 //! to the end user but never forwards the name to a provider.
 
-use crate::credential::IN_BODY;
+use crate::credential::END_USER_IN_BODY;
 use bytes::Bytes;
-use dialects::end_user::without_person;
+use dialects::end_user::strip_end_user;
 use engine::app::App;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
@@ -14,22 +14,22 @@ use store::identity::Caller;
 
 /// Removes the end user from the headers and the body, and returns the user's name. If the body specifies the user, the
 /// caller becomes that user.
-pub(crate) async fn take_out(
+pub(crate) async fn extract(
     app: &App,
     caller: &mut Arc<Caller>,
     headers: &mut HeaderMap,
     body: &mut Bytes,
     context: &mut RequestContext,
 ) -> Result<Option<String>, Error> {
-    let Some(by) = caller.people_by() else { return Ok(None) };
-    let is_in_body = by == IN_BODY;
+    let Some(by) = caller.end_user_source() else { return Ok(None) };
+    let is_in_body = by == END_USER_IN_BODY;
     // Remove the header even if a target forwards client headers.
     let in_header = headers.remove(by).filter(|_| !is_in_body);
     let in_header = in_header.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let Some((name, without)) = off_reactor(body, without_person).await? else { return Ok(in_header) };
+    let Some((name, without)) = off_reactor(body, strip_end_user).await? else { return Ok(in_header) };
     *body = without.into();
     let Some(name) = name.filter(|_| is_in_body) else { return Ok(in_header) };
-    *caller = app.identity.as_person(caller, &name).await?;
+    *caller = app.identity.caller_for_end_user(caller, &name).await?;
     context.caller = Some(caller.clone());
     Ok(Some(name))
 }

@@ -21,11 +21,11 @@ pub(super) async fn identify(
 ) -> Result<Box<IdentifiedRequest>, Error> {
     let (mut head, body) = request.into_parts();
     let client = context.arrival.client;
-    let group = RouteGroup::of(&route);
+    let group = RouteGroup::for_route(&route);
     let caller = match &context.caller {
         // Batch lines, buyers and requests with an idempotency key have already been authenticated.
         Some(caller) => caller.clone(),
-        None => credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?,
+        None => credential::authenticate(&app.identity, &head.headers, &head.uri, group, client).await?,
     };
     context.caller = Some(caller.clone());
     let upload = head.extensions.remove();

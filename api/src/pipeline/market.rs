@@ -1,10 +1,10 @@
 //! Marketplace support in the pipeline: finding a supplier, attaching a pass to the call, and preempting buyers'
 //! requests in favor of the gateway's own.
 
-use super::replicas::ask_with_pings;
+use super::replicas::admit_with_pings;
 use super::{ReadRequest, RoutedRequest};
-use dialects::Pieces;
-use engine::admission::{Admitted, Refusal};
+use dialects::SegmentedBytes;
+use engine::admission::{AdmissionPermit, Rejection};
 use engine::app::App;
 use engine::circuits::CircuitStatus;
 use engine::error::Error;
@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum time that one of our own requests waits before a buyer's request is interrupted. The measured time of a decision by the leader is added.
-const ROOM_AFTER: Duration = Duration::from_millis(200);
+const PREEMPT_AFTER: Duration = Duration::from_millis(200);
 
 /// Finds a supplier for a request that was routed to a marketplace target.
-pub(super) async fn supplier(app: &App, read: &ReadRequest, target: &Target) -> Result<Arc<Target>, Error> {
-    let model = &target.model_named(&read.fit.found.model);
+pub(super) async fn find_supplier(app: &App, read: &ReadRequest, target: &Target) -> Result<Arc<Target>, Error> {
+    let model = &target.upstream_model(&read.fit.found.model);
     let found = app.marketplace.suppliers(model, &read.caller).await?;
     let is_open = |target: &Target| {
         let standing = app.routing_policy.circuits.status(&target.name);
@@ -41,8 +41,8 @@ pub(super) async fn supplier(app: &App, read: &ReadRequest, target: &Target) -> 
 
 /// Returns whether the rejection means that today's free tier for suppliers is exhausted. The model's other targets may
 /// still serve the request.
-pub(super) fn is_free_tier_spent(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Tenant { scope, .. } | Refusal::Held { scope, .. } if *scope == FREE_TIER)
+pub(super) fn is_free_tier_spent(refusal: &Rejection) -> bool {
+    matches!(refusal, Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. } if *scope == FREE_TIER)
 }
 
 /// Returns the pass headers and the deal for a call to a supplier.
@@ -51,33 +51,33 @@ pub(super) async fn purchase(
     target: &Arc<Target>,
     context: &RequestContext,
     call: u8,
-    body: &Pieces,
+    body: &SegmentedBytes,
 ) -> Option<Purchase> {
     let market = app.marketplace.clone();
     let target = target.clone();
     let request = format!("{}-{call}", context.arrival.id);
-    let signed = off_reactor(&body.joined(), move |body| market.purchase(&target, &request, body)).await;
+    let signed = off_reactor(&body.to_bytes(), move |body| market.purchase(&target, &request, body)).await;
     signed.ok().flatten()
 }
 
 pub(super) async fn renew(app: &App, target: &Target) {
     if let Some(supplier) = &target.supplier {
-        app.marketplace.renew(&supplier.model).await;
+        app.marketplace.renew_passes(&supplier.model).await;
     }
 }
 
 /// Requests capacity. If none is available promptly, interrupts the most recent response that was sold to a buyer.
-pub(super) async fn ask_with_room(
+pub(super) async fn admit_with_preemption(
     app: &App,
     routed: &mut RoutedRequest,
     called: &CalledFlag,
-) -> Result<Box<Admitted>, Refusal> {
+) -> Result<Box<AdmissionPermit>, Rejection> {
     let pool = routed.read.fit.found.pool.label.clone();
-    let mut asking = pin!(ask_with_pings(app, routed, called));
-    match tokio::time::timeout(ROOM_AFTER + app.admission.decision_time(), &mut asking).await {
+    let mut asking = pin!(admit_with_pings(app, routed, called));
+    match tokio::time::timeout(PREEMPT_AFTER + app.admission.decision_time(), &mut asking).await {
         Ok(done) => done,
         Err(_) => {
-            tokio::spawn(app.marketplace.clone().make_room(pool.to_string()));
+            tokio::spawn(app.marketplace.clone().preempt(pool.to_string()));
             asking.await
         }
     }

@@ -4,17 +4,17 @@
 //! until the rate has paid for it. Quotas and budgets reserve the same amounts as before.
 
 use super::RoutedRequest;
-use engine::admission::{LimitOwner, Refusal};
+use engine::admission::{LimitOwner, Rejection};
 use engine::app::App;
 use ledger::model::{Dimension, Spend};
 
 /// A lowered estimate is at most the limit divided by this. With the whole limit, each request would need a full bucket, and a caller could not
 /// send two short requests in a row.
-const PARTS: u64 = 8;
+const LIMIT_DIVISOR: u64 = 8;
 
 /// Returns a smaller reservation to try, or `None` if the rejection is not caused by the estimate.
-pub(super) fn lowered(app: &App, routed: &RoutedRequest, spend: Spend, refusal: &Refusal) -> Option<Spend> {
-    let Refusal::NeverFits { dimension, most, of } = *refusal else { return None };
+pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, refusal: &Rejection) -> Option<Spend> {
+    let Rejection::NeverFits { dimension, most, of } = *refusal else { return None };
     let read = &routed.read;
     if read.asked.head.output_max.is_some() {
         return None;
@@ -39,7 +39,7 @@ fn fit_into(spend: Spend, dimension: Dimension, most: u64, burst: u64) -> Option
         Dimension::OutputTokens => 0,
         _ => return None,
     };
-    let output = burst.saturating_sub(input).min(most / PARTS).max(1).min(most.checked_sub(input)?);
+    let output = burst.saturating_sub(input).min(most / LIMIT_DIVISOR).max(1).min(most.checked_sub(input)?);
     let freed = spend.output_tokens.checked_sub(output).filter(|freed| *freed > 0)?;
     Some(Spend {
         tokens: spend.tokens.saturating_sub(freed),
@@ -70,7 +70,7 @@ mod tests {
             assert_eq!(lowered.map(|lowered| lowered.output_tokens), output, "{dimension:?} {most}");
             let Some(lowered) = lowered else { continue };
             assert_eq!(lowered.tokens - lowered.output_tokens, 30);
-            assert_eq!((lowered.tokens_in_all(), lowered.cost_nano_usd), (spend.tokens_in_all(), 9));
+            assert_eq!((lowered.quota_tokens(), lowered.cost_nano_usd), (spend.quota_tokens(), 9));
             assert_eq!(fit_into(lowered, dimension, most, burst), None, "a second rejection is final");
         }
     }

@@ -1,13 +1,13 @@
 //! Applies policy to a request for the model that will receive it. Every model that a request moves to gets its body from here, always
 //! derived from the client's original, so a fallback or a larger model cannot receive text that its own rules block.
 
-use super::{ReadRequest, attached};
+use super::{ReadRequest, attachments};
 use crate::cost_estimate::{CostEstimate, estimate_cost};
 use crate::model_policy::{self, ModelNames};
 use crate::request_encoding::PreparedRequest;
 use crate::request_rules;
 use bytes::Bytes;
-use dialects::endpoints::Attached;
+use dialects::endpoints::Attachments;
 use dialects::model_fields::{tool_models, without_overrides};
 use dialects::request_outline::RequestOutline;
 use dialects::tokens::Tokenizer;
@@ -15,10 +15,10 @@ use dialects::{Route, Wire};
 use engine::admission::Session;
 use engine::app::App;
 use engine::error::Error;
-use engine::off_reactor::pass_off_reactor;
+use engine::off_reactor::scan_off_reactor;
 use engine::request_context::RequestContext;
 use engine::routing::ResolvedModel;
-use engine::screening::{AnswerRules, Screen};
+use engine::screening::{RequestScreen, ResponseRules};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::identity::Caller;
@@ -44,7 +44,7 @@ pub(super) struct OriginalRequest {
 pub(super) struct AppliedPolicy {
     /// The model that the request was prepared for.
     pub(super) model: ModelNames,
-    screen: Option<Screen>,
+    screen: Option<RequestScreen>,
     /// Whether fields that let the upstream choose a model are removed.
     pub(super) omits_routing: bool,
 }
@@ -53,7 +53,7 @@ pub(super) struct AppliedPolicy {
 pub(super) struct ScreenedRequest {
     pub(super) asked: Arc<RequestOutline>,
     pub(super) body: Bytes,
-    pub(super) screening: Option<Arc<AnswerRules>>,
+    pub(super) screening: Option<Arc<ResponseRules>>,
     pub(super) policy: AppliedPolicy,
 }
 
@@ -104,7 +104,7 @@ impl AppliedPolicy {
         };
         let rules = (caller, tokenizer, self.screen.clone());
         let (asked, body, screening) =
-            request_rules::screened(app, &original.route, rules, asked, body, context).await?;
+            request_rules::screen_request(app, &original.route, rules, asked, body, context).await?;
         Ok(ScreenedRequest { asked, body, screening, policy: self })
     }
 }
@@ -134,7 +134,7 @@ impl ScreenedRequest {
         mut self,
         app: &App,
         (caller, session): (&Arc<Caller>, Option<&Session>),
-        (original, attached): (&OriginalRequest, Attached),
+        (original, attached): (&OriginalRequest, Attachments),
         (model, mut found): (Arc<str>, ResolvedModel),
         context: &mut RequestContext,
     ) -> Result<(Self, CostEstimate), Error> {
@@ -178,7 +178,7 @@ impl ReadRequest {
         };
         let screened = current.move_to(app, &self.caller, &self.original, (name, &found), context).await?;
         let payer = (&self.caller, self.session.as_deref());
-        let request = (&self.original, attached(self.upload.as_deref(), &self.origin));
+        let request = (&self.original, attachments(self.upload.as_deref(), &self.origin));
         let (screened, fit) = screened.estimate(app, payer, request, (model, found), context).await?;
         if !Arc::ptr_eq(&screened.asked, &self.asked) {
             self.ahead = PreparedRequest::default();
@@ -195,7 +195,7 @@ impl ReadRequest {
 async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalRequest) -> Result<Vec<ModelNames>, Error> {
     let asked = original.asked.clone();
     let named = move |body: &[u8]| asked.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
-    let names = pass_off_reactor(&original.body, named).await?;
+    let names = scan_off_reactor(&original.body, named).await?;
     if names.len() > TOOL_MODELS_MAX {
         let message = format!("The tools name {} models, but at most {TOOL_MODELS_MAX} are allowed.", names.len());
         return Err(Error::invalid("tools", message));
@@ -215,15 +215,15 @@ async fn omit_overrides(
     omit_routing: bool,
     context: &mut RequestContext,
 ) -> Result<(Arc<RequestOutline>, Bytes), Error> {
-    let stripped = pass_off_reactor(&original.body, move |body| without_overrides(body, omit_routing)).await?;
+    let stripped = scan_off_reactor(&original.body, move |body| without_overrides(body, omit_routing)).await?;
     let Some((body, omitted)) = stripped else { return Ok((original.asked.clone(), original.body.clone())) };
     for name in omitted {
         if !context.without_counterpart.iter().any(|known| known == name) {
             context.without_counterpart.push(name.to_owned());
         }
     }
-    let body = app.bodies.memory.own(caller.key_id, body.into())?;
+    let body = app.bodies.memory.track_body(caller.key_id, body.into())?;
     let route = original.route.clone();
-    let asked = pass_off_reactor(&body, move |body| Wire::head(&route, body)).await??;
+    let asked = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
     Ok((Arc::new(asked), body))
 }

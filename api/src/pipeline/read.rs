@@ -1,8 +1,8 @@
 //! Pipeline step 2: parses the request, resolves its pool and estimates its cost.
 
 use super::policy::{AppliedPolicy, OriginalRequest, ScreenedRequest};
-use super::recheck::Presented;
-use super::{IdentifiedRequest, ReadRequest, attached, cache, end_user};
+use super::recheck::PresentedCredentials;
+use super::{IdentifiedRequest, ReadRequest, attachments, cache, end_user};
 use crate::model_policy::{self, ModelNames, find};
 use crate::origin::Origin;
 use crate::request_encoding::PreparedRequest;
@@ -10,7 +10,7 @@ use crate::{request_rules, responses};
 use bytes::Bytes;
 use dialects::conversation::Conversation;
 use dialects::endpoints::REALTIME_TRANSCRIPTION;
-use dialects::litellm_fields::{PlainRequest, without_litellms};
+use dialects::litellm_fields::{PlainRequest, strip_litellm_fields};
 use dialects::request_outline::RequestOutline;
 use dialects::shape::Input;
 use dialects::{Route, Wire};
@@ -18,10 +18,10 @@ use engine::admission::Session;
 use engine::app::App;
 use engine::attempts::Attempts;
 use engine::error::Error;
-use engine::off_reactor::pass_off_reactor;
+use engine::off_reactor::scan_off_reactor;
 use engine::request_context::RequestContext;
 use engine::routing::{Pool, ResolvedModel};
-use engine::session_names::NamedSession;
+use engine::session_names::RequestedSession;
 use engine::{body, priority, upstream};
 use http::{HeaderMap, HeaderName};
 use ledger::model::Priority;
@@ -40,8 +40,8 @@ pub(super) async fn read(
     // Parsed JSON can be many times larger than its text, so its memory is reserved before anything parses the body.
     let input = Input::from_route(&route);
     let mut parsing = body::reserve_for_parsing(&app.bodies.memory, caller.key_id, input, &body).await?;
-    let end_user = match caller.people_by() {
-        Some(_) => Box::pin(end_user::take_out(app, &mut caller, &mut headers, &mut body, context)).await?,
+    let end_user = match caller.end_user_source() {
+        Some(_) => Box::pin(end_user::extract(app, &mut caller, &mut headers, &mut body, context)).await?,
         None => None,
     };
     let (body, conversation) =
@@ -66,7 +66,7 @@ pub(super) async fn read(
     let session = find_session(app, &origin, &caller, &headers, &screened).await?;
     context.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
     let payer = (&caller, session.as_deref());
-    let request = (&original, attached(upload.as_deref(), &origin));
+    let request = (&original, attachments(upload.as_deref(), &origin));
     let (ScreenedRequest { asked, body, screening, policy }, fit) =
         screened.estimate(app, payer, request, (model, found), context).await?;
     context.pool = Some(fit.found.pool.label.clone());
@@ -75,15 +75,17 @@ pub(super) async fn read(
         max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
     }
 
+    let forwarded =
+        upstream::forwardable_headers(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
     let mut read = Box::new(ReadRequest {
         origin,
         caller,
-        presented: Presented { headers: HeaderMap::new(), uri, end_user },
+        presented: PresentedCredentials { headers: HeaderMap::new(), uri, end_user },
         is_array: original.route.is_array,
         original,
         policy,
         session,
-        headers: upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back),
+        headers: forwarded,
         body,
         asked,
         conversation,
@@ -101,7 +103,7 @@ pub(super) async fn read(
         cache: None,
     });
     if let Some(body) = unscreened_body {
-        Box::pin(cache::look(app, &mut read, (&headers, &body), context)).await;
+        Box::pin(cache::lookup(app, &mut read, (&headers, &body), context)).await;
     }
     read.attempts = plan_attempts(app, &read, affinity);
     read.presented.headers = headers;
@@ -111,14 +113,14 @@ pub(super) async fn read(
 /// Decides which targets and fallback models may serve the request.
 fn plan_attempts(app: &App, read: &ReadRequest, conversation: Option<Conversation>) -> Attempts {
     if read.is_cached() {
-        return Attempts::only(app.caches.target.clone());
+        return Attempts::for_target(app.caches.target.clone());
     }
     // The requested model's fallbacks apply even if a long prompt has moved the request to a larger model.
     let with_fallbacks = || Attempts::new(&read.original.requested.pool);
     let mut attempts = match &read.origin {
         Origin::Client => with_fallbacks(),
-        Origin::Batch(line) => line.service().cloned().map_or_else(with_fallbacks, Attempts::only),
-        Origin::Realtime(line) => Attempts::only(line.target.clone()),
+        Origin::Batch(line) => line.service_target().cloned().map_or_else(with_fallbacks, Attempts::for_target),
+        Origin::Realtime(line) => Attempts::for_target(line.target.clone()),
         // A buyer gets only the model that it bought, because a fallback may be a vendor's model.
         Origin::Buyer => Attempts::default(),
     };
@@ -135,11 +137,11 @@ async fn parse(
     context: &mut RequestContext,
 ) -> Result<(Arc<RequestOutline>, Bytes), Error> {
     let route = route.clone();
-    let (outline, plain) = pass_off_reactor(body, move |body| {
-        let outline = Wire::head(&route, body)?;
-        let Some(plain) = without_litellms(&outline, body) else { return Ok((outline, None)) };
+    let (outline, plain) = scan_off_reactor(body, move |body| {
+        let outline = Wire::parse_outline(&route, body)?;
+        let Some(plain) = strip_litellm_fields(&outline, body) else { return Ok((outline, None)) };
         // An outline refers to positions in its body, so the changed body needs a new outline.
-        Wire::head(&route, &plain.body).map(|outline| (outline, Some(plain)))
+        Wire::parse_outline(&route, &plain.body).map(|outline| (outline, Some(plain)))
     })
     .await??;
     let body = match plain {
@@ -153,7 +155,7 @@ async fn parse(
             body.into()
         }
     };
-    context.without_counterpart.extend(of_litellm(headers));
+    context.without_counterpart.extend(unsupported_litellm_headers(headers));
     Ok((Arc::new(outline), body))
 }
 
@@ -166,8 +168,8 @@ fn choose_priority(
     outline: &RequestOutline,
 ) -> Result<Priority, Error> {
     let scheduled = match origin {
-        Origin::Client | Origin::Realtime(_) => app.timed_priorities.of(caller),
-        Origin::Batch(_) => return Ok(Priority::GAPS),
+        Origin::Client | Origin::Realtime(_) => app.timed_priorities.for_caller(caller),
+        Origin::Batch(_) => return Ok(Priority::BATCH),
         // A schedule must not raise a buyer above the gateway's own clients.
         Origin::Buyer => None,
     };
@@ -191,7 +193,7 @@ struct Resolution {
 async fn resolve_model(app: &App, origin: &Origin, caller: &Caller, model: &Arc<str>) -> Result<Resolution, Error> {
     if let Origin::Realtime(line) = origin {
         // A realtime session stays at the model that accepted it.
-        let requested = model_policy::check_line(app, caller, line)?;
+        let requested = model_policy::check_realtime_route(app, caller, line)?;
         let receiver = ModelNames::new(line.model.clone(), &line.found);
         return Ok(Resolution { name: line.asked.clone(), requested, found: line.found.clone(), receiver });
     }
@@ -215,7 +217,7 @@ fn keep_for_cache(
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Option<Bytes> {
-    if !origin.may_use_cache() || !app.caches.may_have(caller) {
+    if !origin.may_use_cache() || !app.caches.may_have_cache(caller) {
         return None;
     }
     // The version is read before screening, so that the cache can detect rules that changed in the meantime.
@@ -236,7 +238,7 @@ fn trace_content(context: &RequestContext, request: &ScreenedRequest) {
     if let Some(trace) = &context.trace
         && request.asked.kind.is_none()
     {
-        trace.asked(request.asked.wire, &request.body, request.screening.is_some());
+        trace.capture_request(request.asked.wire, &request.body, request.screening.is_some());
     }
 }
 
@@ -248,7 +250,7 @@ async fn identify_conversation(request: &ScreenedRequest, pool: &Pool) -> Result
         return Ok(None);
     }
     let outline = request.asked.clone();
-    pass_off_reactor(&request.body, move |body| Conversation::of(&outline, body)).await
+    scan_off_reactor(&request.body, move |body| Conversation::from_request(&outline, body)).await
 }
 
 /// Finds or starts the session that the request counts toward. All lines of a batch share the batch's session.
@@ -263,13 +265,14 @@ async fn find_session(
         return Ok(line.session().map(Box::new));
     }
     let Some(terms) = caller.session else { return Ok(None) };
-    let named = NamedSession::read(headers, || request.asked.user_id(&request.body))?;
-    Ok(Box::pin(app.admission.session(caller.key_id, terms, &named)).await?.map(Box::new))
+    let named = RequestedSession::read(headers, || request.asked.user_id(&request.body))?;
+    Ok(Box::pin(app.admission.resolve_session(caller.key_id, terms, &named)).await?.map(Box::new))
 }
 
 /// Returns the names of the request's LiteLLM headers that have no equivalent in this gateway.
-fn of_litellm(headers: &HeaderMap) -> impl Iterator<Item = String> + '_ {
-    const KNOWN: [&str; 4] = ["x-litellm-api-key", "x-litellm-tags", "x-litellm-session-id", "x-litellm-trace-id"];
+fn unsupported_litellm_headers(headers: &HeaderMap) -> impl Iterator<Item = String> + '_ {
+    const SUPPORTED_HEADERS: [&str; 4] =
+        ["x-litellm-api-key", "x-litellm-tags", "x-litellm-session-id", "x-litellm-trace-id"];
     let names = headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with("x-litellm-"));
-    names.filter(|name| !KNOWN.contains(name)).map(str::to_owned)
+    names.filter(|name| !SUPPORTED_HEADERS.contains(name)).map(str::to_owned)
 }

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use store::identity::{Caller, RouteGroup};
 
 /// The time for which a request that was not queued is covered by the checks at its arrival.
-const FRESH_US: u64 = 100_000;
+const RECHECK_AFTER_US: u64 = 100_000;
 
 /// The parts of a request that identify its caller.
-pub(super) struct Presented {
+pub(super) struct PresentedCredentials {
     pub(super) headers: HeaderMap,
     pub(super) uri: Uri,
     /// The end user that the request names, whose name was removed from the headers and the body.
@@ -27,7 +27,7 @@ pub(super) struct Presented {
 
 /// The next step for a request that is still allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rechecked {
+pub(super) enum RecheckOutcome {
     Send,
     /// The body or the limits changed. The request keeps its target and its turn, and exchanges its admission.
     Renew,
@@ -37,7 +37,8 @@ pub(super) enum Rechecked {
 
 /// Returns whether the request must be checked again.
 pub(super) fn is_due(read: &ReadRequest, context: &RequestContext) -> bool {
-    let has_waited = context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > FRESH_US;
+    let has_waited =
+        context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > RECHECK_AFTER_US;
     has_waited && read.origin.needs_recheck()
 }
 
@@ -50,12 +51,12 @@ pub(super) async fn recheck(
     read: &mut ReadRequest,
     chosen: &ChosenTarget,
     context: &mut RequestContext,
-) -> Result<Rechecked, Error> {
+) -> Result<RecheckOutcome, Error> {
     let caller = current_caller(app, read, context).await?;
     context.caller = Some(caller.clone());
     let earlier = std::mem::replace(&mut read.caller, caller.clone());
     let requested = match &read.origin {
-        Origin::Realtime(line) => model_policy::check_line(app, &caller, line)?,
+        Origin::Realtime(line) => model_policy::check_realtime_route(app, &caller, line)?,
         Origin::Client | Origin::Batch(_) | Origin::Buyer => model_policy::find(app, &caller, &read.original.name)?,
     };
     if !read.original.transcribers.is_empty() {
@@ -67,7 +68,7 @@ pub(super) async fn recheck(
         let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
             && caller.tenants_for(&[&fit.model, &fit.found.model, &fit.found.pool.label]) == fit.tenants;
         if has_same_payer && policy.has_same_effect(&read.policy) {
-            return Ok(Rechecked::Send);
+            return Ok(RecheckOutcome::Send);
         }
         // The cost of a cached response or a supplier's response is not estimated from the model alone.
         if !read.is_cached() && chosen.target.supplier.is_none() {
@@ -76,7 +77,7 @@ pub(super) async fn recheck(
             bypass_cache(read, context);
             read.move_to(app, policy.model.name(), same_model, context).await?;
             if read.origin.is_realtime() || Arc::ptr_eq(&pool, &read.fit.found.pool) {
-                return Ok(Rechecked::Renew);
+                return Ok(RecheckOutcome::Renew);
             }
         }
     }
@@ -85,23 +86,23 @@ pub(super) async fn recheck(
     read.original.requested = requested.clone();
     let name = read.original.name.clone();
     read.move_to(app, name.clone(), (name, requested), context).await?;
-    Ok(Rechecked::Reroute)
+    Ok(RecheckOutcome::Reroute)
 }
 
 /// Identifies the caller again. While the key stores are down, the last known caller remains valid.
 async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext) -> Result<Arc<Caller>, Error> {
-    let Presented { headers, uri, end_user } = &read.presented;
-    let group = RouteGroup::of(&read.original.route);
+    let PresentedCredentials { headers, uri, end_user } = &read.presented;
+    let group = RouteGroup::for_route(&read.original.route);
     let found = match &read.origin {
         Origin::Batch(line) => line.caller().await,
         Origin::Client | Origin::Realtime(_) | Origin::Buyer => {
-            credential::caller(&app.identity, headers, uri, group, context.arrival.client).await
+            credential::authenticate(&app.identity, headers, uri, group, context.arrival.client).await
         }
     };
     match (found, end_user) {
         // `fail_open` gives a key that cannot be checked another ID.
         (Ok(caller), _) if caller.key_id != read.caller.key_id => Ok(read.caller.clone()),
-        (Ok(caller), Some(name)) => Ok(app.identity.as_person(&caller, name).await?),
+        (Ok(caller), Some(name)) => Ok(app.identity.caller_for_end_user(&caller, name).await?),
         (Err(Error::KeysUnavailable), _) => Ok(read.caller.clone()),
         (found, _) => found,
     }
@@ -126,11 +127,11 @@ fn is_target_allowed(app: &App, read: &ReadRequest, chosen: &ChosenTarget, earli
     }
     if chosen.target.supplier.is_some() {
         return caller.regions() == earlier.regions()
-            && app.marketplace.bars(caller).is_none()
+            && app.marketplace.denial_reason(caller).is_none()
             && app.pools.find(&fit.found.model).is_some_and(|found| found.pool.buys);
     }
     let current = app.pools.current_target(&fit.found, &chosen.target);
-    current.is_some_and(|target| caller.regions().is_none_or(|regions| target.is_within(regions, &fit.found.model)))
+    current.is_some_and(|target| caller.regions().is_none_or(|regions| target.is_in_regions(regions, &fit.found.model)))
 }
 
 /// Keeps the request out of the response cache, whose key was computed under the earlier policy.

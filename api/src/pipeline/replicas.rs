@@ -1,11 +1,11 @@
 //! Replica support in the pipeline. The request states what it needs from a replica, and the ledger chooses the replica
 //! when it admits the request (decision 0045).
 
-use super::reserve::ask;
+use super::reserve::request_capacity;
 use super::{ReadRequest, RoutedRequest};
-use dialects::endpoints::Sent;
+use dialects::endpoints::RequestEncoding;
 use dialects::prefixes::Prefixes;
-use engine::admission::{Admitted, Refusal};
+use engine::admission::{AdmissionPermit, Rejection};
 use engine::app::App;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval at which a queued request checks whether a replica is starting. This polls local state, so distance cannot affect it.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns what a request needs from a replica: room for its prompt and a typical response. The typical length is used
 /// because agents set caps that they rarely reach.
-pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNeed>, Error> {
-    if read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket) {
+pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNeed>, Error> {
+    if read.asked.kind.is_some_and(|kind| kind.sent == RequestEncoding::Socket) {
         return Err(Error::invalid(
             "model",
             "Models with self-hosted replicas do not support Realtime sessions. Use another model.",
@@ -36,7 +36,8 @@ pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNee
     }
     let asked = read.asked.clone();
     let fit = &read.fit;
-    let Prefixes { hashes, continues } = off_reactor(&read.body, move |body| Prefixes::of(&asked, body)).await?;
+    let Prefixes { hashes, continues } =
+        off_reactor(&read.body, move |body| Prefixes::from_request(&asked, body)).await?;
     let all_bytes = hashes.last().map_or(1, |(bytes, _)| *bytes);
     let prefix =
         |(bytes, hash): (u64, u64)| Prefix { hash, tokens: fit.prompt_tokens.saturating_mul(bytes) / all_bytes };
@@ -56,21 +57,21 @@ pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNee
 
 /// Requests capacity. A streaming client receives pings while no replica is ready and one is starting, because a model
 /// takes minutes to load.
-pub(super) async fn ask_with_pings(
+pub(super) async fn admit_with_pings(
     app: &App,
     routed: &mut RoutedRequest,
     called: &CalledFlag,
-) -> Result<Box<Admitted>, Refusal> {
+) -> Result<Box<AdmissionPermit>, Rejection> {
     let read = &routed.read;
     let pool = routed.read.fit.found.pool.label.clone();
     let takes_pings = read.attempts.replicas.need.is_some() && read.asked.head.stream && !read.is_array;
-    let mut asking = pin!(ask(app, routed));
+    let mut asking = pin!(request_capacity(app, routed));
     while takes_pings && !app.replicas.has_ready(&pool, &[]) {
         if app.replicas.is_starting(&pool) {
             called.set();
             break;
         }
-        if let Ok(done) = tokio::time::timeout(LOOK_EVERY, &mut asking).await {
+        if let Ok(done) = tokio::time::timeout(POLL_INTERVAL, &mut asking).await {
             return done;
         }
     }
@@ -78,10 +79,10 @@ pub(super) async fn ask_with_pings(
 }
 
 /// Looks up the address of the replica that a request was admitted to. Returns false if there is none.
-pub(super) async fn locate(app: &App, read: &mut ReadRequest, admitted: &Admitted) -> bool {
+pub(super) async fn locate(app: &App, read: &mut ReadRequest, admitted: &AdmissionPermit) -> bool {
     let pool = &read.fit.found.pool;
     let tried = &mut read.attempts.replicas;
-    let Some((base, need)) = pool.first().base().zip(tried.need.as_ref()) else { return false };
+    let Some((base, need)) = pool.first_target().base().zip(tried.need.as_ref()) else { return false };
     tried.at = app.replicas.locate(&pool.label, base, admitted.replica(), need).await.map(Box::new);
     tried.at.is_some()
 }

@@ -2,9 +2,9 @@
 
 use super::decision_record;
 use super::{RoutedRequest, output_estimate};
-use engine::admission::{Admission, Admitted, Ask, Refusal};
+use engine::admission::{Admission, AdmissionPermit, AdmissionRequest, Rejection};
 use engine::app::App;
-use engine::attempts::{Needs, Repeat, Targets};
+use engine::attempts::{ResendReason, TargetRequirements, Targets};
 use ledger::holder::Request;
 use ledger::model::{PoolId, Priority, Scope, ScopeKind, Spend};
 use std::time::Duration;
@@ -12,17 +12,17 @@ use tokio::time::Instant;
 
 /// Reserves the capacity that the request needs. Lowers the output estimate if a rate limit could never admit the usual
 /// estimate.
-pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Box<Admitted>, Refusal> {
+pub(super) async fn request_capacity(app: &App, routed: &mut RoutedRequest) -> Result<Box<AdmissionPermit>, Rejection> {
     let mut spend = decision_record::spend(app, &routed.read);
     loop {
         match reserve(app, routed, spend).await {
             Ok(admitted) => return Ok(admitted),
-            Err(refusal) => spend = output_estimate::lowered(app, routed, spend, &refusal).ok_or(refusal)?,
+            Err(refusal) => spend = output_estimate::lower_estimate(app, routed, spend, &refusal).ok_or(refusal)?,
         }
     }
 }
 
-async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<Box<Admitted>, Refusal> {
+async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<Box<AdmissionPermit>, Rejection> {
     let read = &mut routed.read;
     let caller = &read.caller;
     let now = Instant::now();
@@ -48,20 +48,25 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
     let max_wait = renewal.map_or(wait_until, |renewal| renewal.until).saturating_duration_since(now);
     let waited = match renewal {
         Some(renewal) => renewal.age,
-        None if read.attempts.repeats.has(Repeat::NewAdmission) => read.max_wait.saturating_sub(max_wait),
+        None if read.attempts.repeats.has_resent(ResendReason::NewAdmission) => read.max_wait.saturating_sub(max_wait),
         None => Duration::ZERO,
     };
     let renews = renewal.map(|renewal| renewal.expired.clone());
-    let ask = Ask { pool: read.fit.found.pool.label.clone(), max_wait, waited, request, renews };
-    if read.is_for_service() {
-        return Box::pin(app.admission.admit(Ask { pool: Admission::service_pool(&ask.pool), ..ask }))
+    let ask = AdmissionRequest { pool: read.fit.found.pool.label.clone(), max_wait, waited, request, renews };
+    if read.uses_batch_service() {
+        return Box::pin(app.admission.admit(AdmissionRequest { pool: Admission::service_pool(&ask.pool), ..ask }))
             .await
             .map(Box::new);
     }
     match routed.chosen.own_pool(&app.admission) {
         None => app.admission.admit(ask).await.map(Box::new),
         Some(_) => {
-            let needs = Needs { wire: read.asked.wire, tokens: spend.tokens, waits_here: None, bars_suppliers: None };
+            let needs = TargetRequirements {
+                wire: read.asked.wire,
+                tokens: spend.tokens,
+                waits_here: None,
+                bars_suppliers: None,
+            };
             let attempts = &mut read.attempts;
             let pool = &*read.fit.found.pool;
             let mut targets = Targets {
@@ -72,7 +77,7 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
                 needs,
                 chosen: &mut routed.chosen,
             };
-            Box::pin(app.admission.admit_to(ask, &mut targets)).await.map(Box::new)
+            Box::pin(app.admission.admit_with_target(ask, &mut targets)).await.map(Box::new)
         }
     }
 }

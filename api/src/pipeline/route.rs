@@ -2,7 +2,7 @@
 
 use super::{ReadRequest, RoutedRequest, connect, market, replicas};
 use engine::app::App;
-use engine::attempts::{FinalFailure, Needs};
+use engine::attempts::{FinalFailure, TargetRequirements};
 use engine::error::Error;
 use engine::request_context::RequestContext;
 use engine::routing::Supplier;
@@ -18,24 +18,24 @@ pub(super) async fn route(
     loop {
         let ReadRequest { fit, attempts, asked, caller, wait_until, max_wait, .. } = &mut *read;
         if let Some(regions) = caller.regions() {
-            attempts.keep_within(regions, &fit.found, &app.pools);
+            attempts.restrict_to_regions(regions, &fit.found, &app.pools);
         }
         let wait_left = wait_until.map_or(*max_wait, |until| until.saturating_duration_since(Instant::now()));
         let waits_here = app.admission.waits_for_providers().then_some(wait_left);
         let bars_suppliers = match asked.kind {
             _ if !fit.found.pool.buys => None,
             Some(_) => Some("the marketplace does not support this endpoint"),
-            None => app.marketplace.bars(caller),
+            None => app.marketplace.denial_reason(caller),
         };
-        let needs = Needs { wire: asked.wire, tokens: fit.spend.tokens, waits_here, bars_suppliers };
+        let needs = TargetRequirements { wire: asked.wire, tokens: fit.spend.tokens, waits_here, bars_suppliers };
         let tried = &mut attempts.replicas;
         tried.has_another = !tried.failed.is_empty() && app.replicas.has_ready(&fit.found.pool.label, &tried.failed);
         if let Some(mut chosen) = attempts.choose(&fit.found.pool, &app.routing_policy, needs) {
-            if chosen.target.is_of_marketplace() {
-                match Box::pin(market::supplier(app, &read, &chosen.target)).await {
+            if chosen.target.is_marketplace() {
+                match Box::pin(market::find_supplier(app, &read, &chosen.target)).await {
                     Ok(supplier) => chosen.target = supplier,
                     Err(error) => {
-                        read.attempts.unfit(&chosen, error);
+                        read.attempts.mark_ineligible(&chosen, error);
                         continue;
                     }
                 }
@@ -43,26 +43,26 @@ pub(super) async fn route(
             let pool = &read.fit.found.pool;
             // A cached response needs no replica.
             if pool.replicas.is_some() && pool.targets.iter().any(|target| Arc::ptr_eq(target, &chosen.target)) {
-                match Box::pin(replicas::need(app, &read)).await {
+                match Box::pin(replicas::replica_need(app, &read)).await {
                     Ok(need) => read.attempts.replicas.need = Some(need),
                     Err(error) => {
-                        read.attempts.unfit(&chosen, error);
+                        read.attempts.mark_ineligible(&chosen, error);
                         continue;
                     }
                 }
             }
-            read.fit.price_at(chosen.target.supplier.as_ref().map(Supplier::full_price));
+            read.fit.set_supplier_price(chosen.target.supplier.as_ref().map(Supplier::full_price));
             if read.attempts.has_failed() {
-                app.metrics.retried(&chosen.target.name);
+                app.metrics.record_retry(&chosen.target.name);
             }
             if !chosen.wait.is_zero() {
                 tokio::time::sleep(chosen.wait).await;
                 context.outside_us += u64::try_from(chosen.wait.as_micros()).unwrap_or(u64::MAX);
             }
-            if read.is_written_ahead()
-                && let Err(error) = Box::pin(read.write_ahead(&chosen.target)).await
+            if read.is_encoded_early()
+                && let Err(error) = Box::pin(read.encode_early(&chosen.target)).await
             {
-                read.attempts.unfit(&chosen, error);
+                read.attempts.mark_ineligible(&chosen, error);
                 continue;
             }
             connect::warm_up(app, &read, &chosen, context).await;

@@ -1,13 +1,13 @@
 //! Decides the next step after an upstream call, based on its result. `call.rs` acts on the verdict.
 
-use engine::attempts::{Repeat, Repeats};
-use engine::routing::Unprocessed;
-use engine::send_gate::Passed;
+use engine::attempts::{ResendCounts, ResendReason};
+use engine::routing::UnprocessedReason;
+use engine::send_gate::GateStatus;
 use http::StatusCode;
 
 /// The result of an upstream call, before anything has been sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Came {
+pub(super) enum UpstreamResult {
     /// The upstream responded. The response may indicate that a retry would not help.
     Answer { status: StatusCode, may_retry: bool },
     /// The response had a success status but failed: a stream failed before its first token, or the body contained an
@@ -22,15 +22,15 @@ pub(super) enum Came {
 /// The inputs to the verdict.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallFacts {
-    pub(super) came: Came,
-    pub(super) passed: Passed,
+    pub(super) came: UpstreamResult,
+    pub(super) passed: GateStatus,
     /// Whether the target is a marketplace supplier.
     pub(super) is_supplier: bool,
     /// Whether the provider rejected the gateway's provider API key.
     pub(super) key_is_refused: bool,
     /// Whether the provider account is out of credit.
     pub(super) is_without_credit: bool,
-    pub(super) repeats: Repeats,
+    pub(super) repeats: ResendCounts,
 }
 
 /// The next step after an upstream call.
@@ -39,39 +39,47 @@ pub(super) enum Verdict {
     /// Deliver the result to the client.
     Deliver,
     /// Retry the same target.
-    Again(Repeat),
+    Again(ResendReason),
     /// Try another target. If none is left, the client receives the last failure.
     Elsewhere,
 }
 
 pub(super) fn verdict(facts: &CallFacts) -> Verdict {
-    let again = |why, otherwise| if facts.repeats.allow(why) { Verdict::Again(why) } else { otherwise };
+    let again = |why, otherwise| if facts.repeats.can_resend(why) { Verdict::Again(why) } else { otherwise };
     match facts.came {
-        Came::Failed { status } if may_be_mended(status) => Verdict::Elsewhere,
-        Came::Failed { .. } => Verdict::Deliver,
-        Came::Answer { status: StatusCode::PAYMENT_REQUIRED, .. } if facts.is_supplier => {
-            again(Repeat::NewPass, Verdict::Elsewhere)
+        UpstreamResult::Failed { status } if is_retryable(status) => Verdict::Elsewhere,
+        UpstreamResult::Failed { .. } => Verdict::Deliver,
+        UpstreamResult::Answer { status: StatusCode::PAYMENT_REQUIRED, .. } if facts.is_supplier => {
+            again(ResendReason::NewPass, Verdict::Elsewhere)
         }
         // These errors concern the two gateways and are not the client's fault.
-        Came::Answer { status, .. } if facts.is_supplier && matches!(status.as_u16(), 401..=404) => Verdict::Elsewhere,
-        Came::Answer { .. } if facts.key_is_refused || facts.is_without_credit => Verdict::Elsewhere,
-        Came::Answer { status, may_retry: true } if may_be_mended(status) => Verdict::Elsewhere,
-        Came::Answer { .. } => Verdict::Deliver,
-        Came::Closed | Came::Nothing { .. } if matches!(facts.passed, Passed::TooLate | Passed::Barred) => {
-            again(Repeat::NewAdmission, Verdict::Deliver)
+        UpstreamResult::Answer { status, .. } if facts.is_supplier && matches!(status.as_u16(), 401..=404) => {
+            Verdict::Elsewhere
         }
-        Came::Closed => match facts.passed {
-            Passed::Unprocessed(Unprocessed::ConnectionClosing) => again(Repeat::ConnectionClosing, Verdict::Elsewhere),
-            Passed::Unprocessed(Unprocessed::StreamRefused) => again(Repeat::StreamRefused, Verdict::Elsewhere),
-            _ => again(Repeat::OtherConnection, Verdict::Elsewhere),
+        UpstreamResult::Answer { .. } if facts.key_is_refused || facts.is_without_credit => Verdict::Elsewhere,
+        UpstreamResult::Answer { status, may_retry: true } if is_retryable(status) => Verdict::Elsewhere,
+        UpstreamResult::Answer { .. } => Verdict::Deliver,
+        UpstreamResult::Closed | UpstreamResult::Nothing { .. }
+            if matches!(facts.passed, GateStatus::TooLate | GateStatus::Barred) =>
+        {
+            again(ResendReason::NewAdmission, Verdict::Deliver)
+        }
+        UpstreamResult::Closed => match facts.passed {
+            GateStatus::Unprocessed(UnprocessedReason::ConnectionClosing) => {
+                again(ResendReason::ConnectionClosing, Verdict::Elsewhere)
+            }
+            GateStatus::Unprocessed(UnprocessedReason::StreamRefused) => {
+                again(ResendReason::StreamRefused, Verdict::Elsewhere)
+            }
+            _ => again(ResendReason::OtherConnection, Verdict::Elsewhere),
         },
-        Came::Nothing { may_be_repeated: true } => Verdict::Elsewhere,
-        Came::Nothing { may_be_repeated: false } => Verdict::Deliver,
+        UpstreamResult::Nothing { may_be_repeated: true } => Verdict::Elsewhere,
+        UpstreamResult::Nothing { may_be_repeated: false } => Verdict::Deliver,
     }
 }
 
 /// Returns whether another target might succeed after a response with this status.
-pub(super) fn may_be_mended(status: StatusCode) -> bool {
+pub(super) fn is_retryable(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504 | 529)
 }
 
@@ -79,26 +87,26 @@ pub(super) fn may_be_mended(status: StatusCode) -> bool {
 mod tests {
     use super::*;
 
-    fn facts(came: Came) -> CallFacts {
+    fn facts(came: UpstreamResult) -> CallFacts {
         CallFacts {
             came,
-            passed: Passed::Yes,
+            passed: GateStatus::Yes,
             is_supplier: false,
             key_is_refused: false,
             is_without_credit: false,
-            repeats: Repeats::default(),
+            repeats: ResendCounts::default(),
         }
     }
 
     fn answer(status: u16) -> CallFacts {
-        facts(Came::Answer { status: StatusCode::from_u16(status).unwrap(), may_retry: true })
+        facts(UpstreamResult::Answer { status: StatusCode::from_u16(status).unwrap(), may_retry: true })
     }
 
     /// Repeats the same result until retries run out. Returns the number of retries and the final verdict.
     fn until_the_end(mut facts: CallFacts) -> (usize, Verdict) {
         for times in 0.. {
             match verdict(&facts) {
-                Verdict::Again(why) => facts.repeats.note(why),
+                Verdict::Again(why) => facts.repeats.record(why),
                 end => return (times, end),
             }
         }
@@ -108,10 +116,10 @@ mod tests {
     #[test]
     fn the_verdict_depends_on_the_upstream_result() {
         let supplier = |status| CallFacts { is_supplier: true, ..answer(status) };
-        let final_429 = Came::Answer { status: StatusCode::TOO_MANY_REQUESTS, may_retry: false };
-        let nothing = |may_be_repeated| facts(Came::Nothing { may_be_repeated });
-        let closed = facts(Came::Closed);
-        let failed = |status| facts(Came::Failed { status: StatusCode::from_u16(status).unwrap() });
+        let final_429 = UpstreamResult::Answer { status: StatusCode::TOO_MANY_REQUESTS, may_retry: false };
+        let nothing = |may_be_repeated| facts(UpstreamResult::Nothing { may_be_repeated });
+        let closed = facts(UpstreamResult::Closed);
+        let failed = |status| facts(UpstreamResult::Failed { status: StatusCode::from_u16(status).unwrap() });
         for (what, facts, expected) in [
             ("an error with the status of an answer", failed(502), Verdict::Elsewhere),
             ("an error that is wrong everywhere, with the status of an answer", failed(400), Verdict::Deliver),
@@ -129,11 +137,11 @@ mod tests {
             ),
             ("our key is refused", CallFacts { key_is_refused: true, ..answer(401) }, Verdict::Elsewhere),
             ("the caller is refused", answer(403), Verdict::Deliver),
-            ("a pass that is spent", supplier(402), Verdict::Again(Repeat::NewPass)),
+            ("a pass that is spent", supplier(402), Verdict::Again(ResendReason::NewPass)),
             ("a supplier that does not know us", supplier(401), Verdict::Elsewhere),
             ("a supplier without the model", supplier(404), Verdict::Elsewhere),
             ("a supplier to whom the request is wrong", supplier(400), Verdict::Deliver),
-            ("a connection that was just closed", closed, Verdict::Again(Repeat::OtherConnection)),
+            ("a connection that was just closed", closed, Verdict::Again(ResendReason::OtherConnection)),
             ("no answer, and nobody read the request", nothing(true), Verdict::Elsewhere),
             ("no answer, and nobody knows why", nothing(false), Verdict::Deliver),
         ] {
@@ -143,12 +151,14 @@ mod tests {
 
     #[test]
     fn a_request_that_was_never_sent_is_admitted_again() {
-        for passed in [Passed::TooLate, Passed::Barred] {
-            for came in
-                [Came::Closed, Came::Nothing { may_be_repeated: true }, Came::Nothing { may_be_repeated: false }]
-            {
+        for passed in [GateStatus::TooLate, GateStatus::Barred] {
+            for came in [
+                UpstreamResult::Closed,
+                UpstreamResult::Nothing { may_be_repeated: true },
+                UpstreamResult::Nothing { may_be_repeated: false },
+            ] {
                 let facts = CallFacts { passed, ..facts(came) };
-                assert_eq!(verdict(&facts), Verdict::Again(Repeat::NewAdmission), "{facts:?}");
+                assert_eq!(verdict(&facts), Verdict::Again(ResendReason::NewAdmission), "{facts:?}");
             }
         }
     }
@@ -156,13 +166,13 @@ mod tests {
     #[test]
     fn retries_on_the_same_target_are_limited() {
         let pass = CallFacts { is_supplier: true, ..answer(402) };
-        let closed = facts(Came::Closed);
-        let late = CallFacts { passed: Passed::TooLate, ..closed };
+        let closed = facts(UpstreamResult::Closed);
+        let late = CallFacts { passed: GateStatus::TooLate, ..closed };
         assert_eq!(until_the_end(pass), (1, Verdict::Elsewhere), "another supplier");
         assert_eq!(until_the_end(closed), (3, Verdict::Elsewhere), "another target");
         assert_eq!(until_the_end(late), (7, Verdict::Deliver), "503");
-        let unprocessed = |why| CallFacts { passed: Passed::Unprocessed(why), ..closed };
-        assert_eq!(until_the_end(unprocessed(Unprocessed::ConnectionClosing)), (30, Verdict::Elsewhere));
-        assert_eq!(until_the_end(unprocessed(Unprocessed::StreamRefused)), (5, Verdict::Elsewhere));
+        let unprocessed = |why| CallFacts { passed: GateStatus::Unprocessed(why), ..closed };
+        assert_eq!(until_the_end(unprocessed(UnprocessedReason::ConnectionClosing)), (30, Verdict::Elsewhere));
+        assert_eq!(until_the_end(unprocessed(UnprocessedReason::StreamRefused)), (5, Verdict::Elsewhere));
     }
 }

@@ -1,16 +1,16 @@
 //! Serves cached responses, and copies responses into the cache as they are relayed. Only successfully completed
 //! responses are stored. A call never continues just to fill the cache.
 
-use super::is_stream_of;
+use super::is_event_stream;
 use crate::response_headers::BUFFERING;
-use crate::settlement::{Call, Ending, Used};
+use crate::settlement::{Call, CallEnding, UsageCell};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use dialects::Wire;
-use dialects::cacheability::Given;
+use dialects::cacheability::SentResponse;
 use dialects::chat::Usage;
 use engine::off_reactor::off_reactor;
-use engine::response_store::{AnswerRight, StoredAnswer};
+use engine::response_store::{ResponseClaim, SavedResponse};
 use engine::routing::Pool;
 use http::{HeaderValue, Response};
 use http_body::{Frame, SizeHint};
@@ -23,37 +23,37 @@ use tokio::runtime::Handle;
 /// The response cache's action for a request.
 pub(crate) enum CacheStep {
     /// The cache contains the response and its usage.
-    Hit { stored: StoredAnswer, usage: Box<Usage>, cache_write_percent: [u64; 2] },
+    Hit { stored: SavedResponse, usage: Box<Usage>, cache_write_percent: [u64; 2] },
     /// The response is not cached and will be stored.
-    Miss(Keeper),
+    Miss(CacheWriter),
 }
 
 /// The right to store a response in the cache. Dropping it releases the right.
-pub(crate) struct Keeper {
-    right: Option<AnswerRight>,
+pub(crate) struct CacheWriter {
+    right: Option<ResponseClaim>,
     /// The pool whose configuration is part of the cache key.
     pub(crate) pool: Arc<Pool>,
     pub(crate) is_shortened: bool,
 }
 
-impl Keeper {
-    pub(crate) fn new(right: AnswerRight, pool: Arc<Pool>) -> Self {
+impl CacheWriter {
+    pub(crate) fn new(right: ResponseClaim, pool: Arc<Pool>) -> Self {
         Self { right: Some(right), pool, is_shortened: false }
     }
 
     /// Wraps a response so that its body is copied as it is sent. The call sets `used` if it completes successfully.
-    pub(super) fn copy(self, response: Response<Body>, wire: Wire, used: Used) -> Response<Body> {
+    pub(super) fn tee_response(self, response: Response<Body>, wire: Wire, used: UsageCell) -> Response<Body> {
         let (head, body) = response.into_parts();
         let Some(right) = &self.right else { return Response::from_parts(head, body) };
-        let given = Given { wire, is_stream: is_stream_of(&head.headers), is_shortened: self.is_shortened };
-        let stored = StoredAnswer::of(&head, right.request());
+        let given = SentResponse { wire, is_stream: is_event_stream(&head.headers), is_shortened: self.is_shortened };
+        let stored = SavedResponse::from_head(&head, right.request());
         let bytes_max = right.bytes_max();
-        let copy = Copy { keeper: self, stored, given, used, bytes: BytesMut::new(), bytes_max };
-        Response::from_parts(head, Body::new(Copied { body, copy: Some(copy) }))
+        let copy = ResponseCopy { keeper: self, stored, given, used, bytes: BytesMut::new(), bytes_max };
+        Response::from_parts(head, Body::new(CachingBody { body, copy: Some(copy) }))
     }
 }
 
-impl Drop for Keeper {
+impl Drop for CacheWriter {
     fn drop(&mut self) {
         if let (Some(right), Ok(runtime)) = (self.right.take(), Handle::try_current()) {
             runtime.spawn(right.release());
@@ -62,11 +62,11 @@ impl Drop for Keeper {
 }
 
 /// Settles the call and returns the cached response. A stream is replayed event by event.
-pub(super) fn give(call: Call, mut stored: StoredAnswer, usage: Usage) -> Response<Body> {
+pub(super) fn serve_hit(call: Call, mut stored: SavedResponse, usage: Usage) -> Response<Body> {
     let mut rest = stored.take_body();
     let mut response = stored.into_response();
-    call.end(Ending::Answered { http_status: response.status().as_u16(), usage });
-    if !is_stream_of(response.headers()) {
+    call.end(CallEnding::Answered { http_status: response.status().as_u16(), usage });
+    if !is_event_stream(response.headers()) {
         return response.map(|_| Body::from(rest));
     }
     response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
@@ -77,50 +77,51 @@ pub(super) fn give(call: Call, mut stored: StoredAnswer, usage: Usage) -> Respon
     response.map(|_| Body::from_stream(futures_util::stream::iter(events)))
 }
 
-struct Copied {
+struct CachingBody {
     body: Body,
     /// The copy in progress, or `None` once it has been stored or abandoned.
-    copy: Option<Copy>,
+    copy: Option<ResponseCopy>,
 }
 
-struct Copy {
-    keeper: Keeper,
-    stored: StoredAnswer,
-    given: Given,
-    used: Used,
+struct ResponseCopy {
+    keeper: CacheWriter,
+    stored: SavedResponse,
+    given: SentResponse,
+    used: UsageCell,
     bytes: BytesMut,
     bytes_max: usize,
 }
 
-impl Copy {
+impl ResponseCopy {
     /// Stores the response if it is complete. An identical request that arrives in the meantime waits for this.
-    async fn keep(mut self) {
+    async fn store(mut self) {
         let Some((usage, write_percent)) = self.used.get().cloned() else { return };
         let bytes = self.bytes.freeze();
         let given = self.given;
         let whole = bytes.clone();
-        if off_reactor(&bytes, move |_| given.is_whole(&whole)).await == Ok(true)
+        if off_reactor(&bytes, move |_| given.is_complete(&whole)).await == Ok(true)
             && let Some(right) = self.keeper.right.take()
         {
-            right.keep(self.stored.having_used(&usage, write_percent), &bytes).await;
+            right.save(self.stored.with_usage(&usage, write_percent), &bytes).await;
         }
     }
 }
 
-impl http_body::Body for Copied {
+impl http_body::Body for CachingBody {
     type Data = Bytes;
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()).map_or(&[][..], |data| data);
-        let fits = |copy: &Copy| copy.bytes.len() + data.len() <= copy.bytes_max && !matches!(frame, Some(Err(_)));
+        let fits =
+            |copy: &ResponseCopy| copy.bytes.len() + data.len() <= copy.bytes_max && !matches!(frame, Some(Err(_)));
         self.copy = self.copy.take().filter(fits);
         self.copy.iter_mut().for_each(|copy| copy.bytes.extend_from_slice(data));
         if (frame.is_none() || self.body.is_end_stream())
             && let Some(copy) = self.copy.take()
         {
-            tokio::spawn(copy.keep());
+            tokio::spawn(copy.store());
         }
         Poll::Ready(frame)
     }

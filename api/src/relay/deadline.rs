@@ -3,36 +3,36 @@
 //! An active stream may outlast other requests as long as a majority confirms its node. A lost node's reservations are
 //! released to others after a timeout, and none of its streams may still be running upstream by then.
 
-use engine::limit_status::Board;
+use engine::limit_status::LimitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The time for which a confirmation by the majority extends the deadline.
-const HOLDS: Duration = Duration::from_secs(5);
+const DEADLINE_EXTENSION: Duration = Duration::from_secs(5);
 
 /// The time at which a stream must end.
 #[derive(Clone)]
 pub(crate) struct Deadline {
     at: Instant,
     /// The source of the majority's confirmation, or `None` if the deadline cannot be extended.
-    board: Option<Arc<dyn Board>>,
+    board: Option<Arc<dyn LimitStatus>>,
 }
 
 impl Deadline {
-    pub(crate) fn new(at: Instant, board: Option<Arc<dyn Board>>) -> Self {
+    pub(crate) fn new(at: Instant, board: Option<Arc<dyn LimitStatus>>) -> Self {
         Self { at, board }
     }
 
     /// Returns the current deadline.
-    pub(crate) fn at(&self) -> Instant {
+    pub(crate) fn expires_at(&self) -> Instant {
         self.at
     }
 
     /// Returns whether the deadline has passed, after extending it if possible.
-    pub(crate) fn is_over(&mut self, now: Instant) -> bool {
+    pub(crate) fn has_expired(&mut self, now: Instant) -> bool {
         if now >= self.at && self.board.as_ref().is_some_and(|board| board.is_confirmed()) {
-            self.at = now + HOLDS;
+            self.at = now + DEADLINE_EXTENSION;
         }
         now >= self.at
     }
@@ -41,11 +41,11 @@ impl Deadline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::limit_status::Blank;
+    use engine::limit_status::NoLimits;
 
-    struct Alone;
+    struct IsolatedNode;
 
-    impl Board for Alone {
+    impl LimitStatus for IsolatedNode {
         fn is_confirmed(&self) -> bool {
             false
         }
@@ -54,13 +54,16 @@ mod tests {
     #[test]
     fn a_stream_continues_while_the_cluster_confirms_its_node() {
         let now = Instant::now();
-        let boards: [(Option<Arc<dyn Board>>, bool); 3] =
-            [(None, true), (Some(Arc::new(Alone)), true), (Some(Arc::new(Blank)), false)];
+        let boards: [(Option<Arc<dyn LimitStatus>>, bool); 3] =
+            [(None, true), (Some(Arc::new(IsolatedNode)), true), (Some(Arc::new(NoLimits)), false)];
         for (board, ends) in boards {
-            let mut deadline = Deadline::new(now + HOLDS, board);
-            assert!(!deadline.is_over(now));
-            assert_eq!(deadline.is_over(now + HOLDS), ends);
-            assert_eq!(deadline.at(), if ends { now + HOLDS } else { now + 2 * HOLDS });
+            let mut deadline = Deadline::new(now + DEADLINE_EXTENSION, board);
+            assert!(!deadline.has_expired(now));
+            assert_eq!(deadline.has_expired(now + DEADLINE_EXTENSION), ends);
+            assert_eq!(
+                deadline.expires_at(),
+                if ends { now + DEADLINE_EXTENSION } else { now + 2 * DEADLINE_EXTENSION }
+            );
         }
     }
 }

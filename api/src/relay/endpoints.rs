@@ -1,15 +1,15 @@
 //! Relays responses of non-chat endpoint types, either buffered or as streamed audio. Their event streams use the
 //! common stream relay.
 
-use super::{Terms, collect, is, screened};
-use crate::settlement::{Call, EndedBy, Ending};
+use super::{RelayOptions, collect, has_media_type, screen_response};
+use crate::settlement::{Call, CallEnding, InterruptSource};
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::endpoints::{Gives, Kind, Told, Unit, with_encoded, without_encoded};
+use dialects::endpoints::{EndpointKind, OutputKind, ReportedUsage, Unit, restore_base64, strip_base64};
 use dialects::json;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
-use engine::screening::AnswerRules;
+use engine::screening::ResponseRules;
 use engine::upstream::Client;
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt;
@@ -17,15 +17,21 @@ use simdutf8::basic::from_utf8;
 use tokio::time::Instant;
 
 /// Returns whether a response with these headers contains audio.
-pub(crate) fn is_sound(terms: &Terms, headers: &HeaderMap) -> bool {
-    terms.kind.is_some_and(|kind| kind.gives == Gives::Sound)
-        && !is(headers, b"application/json")
-        && !is(headers, b"text/")
+pub(crate) fn is_audio(terms: &RelayOptions, headers: &HeaderMap) -> bool {
+    terms.kind.is_some_and(|kind| kind.gives == OutputKind::Sound)
+        && !has_media_type(headers, b"application/json")
+        && !has_media_type(headers, b"text/")
 }
 
 /// Forwards audio as it arrives, so that playback can start immediately. If the upstream is interrupted, the client's
 /// connection is aborted.
-pub(super) fn sound(client: &Client, call: Call, status: StatusCode, body: reqwest::Body, terms: &Terms) -> Body {
+pub(super) fn relay_audio(
+    client: &Client,
+    call: Call,
+    status: StatusCode,
+    body: reqwest::Body,
+    terms: &RelayOptions,
+) -> Body {
     let idle_max = client.idle_max;
     let deadline = terms.deadline;
     let http_status = status.as_u16();
@@ -34,18 +40,18 @@ pub(super) fn sound(client: &Client, call: Call, status: StatusCode, body: reqwe
         let frame = frame
             .map_err(|_| Error::UpstreamTimeout)
             .and_then(|frame| frame.transpose().map_err(|_| Error::UpstreamCut));
-        let usage = call.told(&Told::default());
+        let usage = call.endpoint_usage(&ReportedUsage::default());
         match frame {
             Ok(Some(frame)) => {
-                call.answer_begins();
+                call.mark_first_token();
                 Ok(Some((frame.into_data().unwrap_or_default(), (call, body))))
             }
             Ok(None) => {
-                call.end(Ending::Answered { http_status, usage });
+                call.end(CallEnding::Answered { http_status, usage });
                 Ok(None)
             }
             Err(error) => {
-                call.end(Ending::Cut { http_status, usage, by: EndedBy::of(&error) });
+                call.end(CallEnding::Cut { http_status, usage, by: InterruptSource::from_error(&error) });
                 Err(error)
             }
         }
@@ -53,16 +59,17 @@ pub(super) fn sound(client: &Client, call: Call, status: StatusCode, body: reqwe
 }
 
 /// Relays a non-streaming response.
-pub(super) async fn whole(
+pub(super) async fn relay_buffered(
     client: &Client,
-    (mut call, kind): (Call, &'static Kind),
+    (mut call, kind): (Call, &'static EndpointKind),
     status: StatusCode,
     body: reqwest::Body,
-    terms: &Terms,
+    terms: &RelayOptions,
 ) -> Result<Body, Error> {
     let read = async {
         let bytes = collect(client, body, terms.deadline, client.first_byte_max).await?;
-        let (is_json, told) = off_reactor(&bytes, move |bytes| (json::is_object(bytes), Told::of(kind, bytes))).await?;
+        let (is_json, told) =
+            off_reactor(&bytes, move |bytes| (json::is_object(bytes), ReportedUsage::parse(kind, bytes))).await?;
         // Only transcriptions may be plain text or subtitles.
         if !is_json && kind.unit != Unit::Second {
             return Err(Error::UpstreamBroken("is not a JSON object"));
@@ -72,34 +79,33 @@ pub(super) async fn whole(
     let (bytes, is_json, told) = match read.await {
         Ok(read) => read,
         Err(error) => {
-            call.end(Ending::Unknown { by: EndedBy::of(&error) });
+            call.end(CallEnding::Unknown { by: InterruptSource::from_error(&error) });
             return Err(error);
         }
     };
     let http_status = status.as_u16();
-    let usage = call.told(&told);
+    let usage = call.endpoint_usage(&told);
     let written = match &terms.screening {
-        Some(rules) => Box::pin(texts_screened(rules, bytes, is_json, &mut call)).await,
+        Some(rules) => Box::pin(screen_texts(rules, bytes, is_json, &mut call)).await,
         None => Ok(bytes),
     };
     call.end(match written {
-        Ok(_) => Ending::Answered { http_status, usage },
-        Err(_) => Ending::Cut { http_status, usage, by: EndedBy::Upstream },
+        Ok(_) => CallEnding::Answered { http_status, usage },
+        Err(_) => CallEnding::Cut { http_status, usage, by: InterruptSource::Upstream },
     });
     written.map(Body::from)
 }
 
-async fn texts_screened(rules: &AnswerRules, answer: Bytes, is_json: bool, call: &mut Call) -> Result<Bytes, Error> {
+async fn screen_texts(rules: &ResponseRules, answer: Bytes, is_json: bool, call: &mut Call) -> Result<Bytes, Error> {
     let Ok(text) = from_utf8(&answer) else { return Ok(answer) };
-    let shown =
-        Bytes::from(if is_json { without_encoded(text) } else { serde_json::json!({ "text": text }).to_string() });
-    let changed = screened(rules, shown.clone(), call).await?;
+    let shown = Bytes::from(if is_json { strip_base64(text) } else { serde_json::json!({ "text": text }).to_string() });
+    let changed = screen_response(rules, shown.clone(), call).await?;
     if changed == shown {
         return Ok(answer);
     }
     let changed = String::from_utf8_lossy(&changed);
     if is_json {
-        return Ok(with_encoded(&changed, text).into());
+        return Ok(restore_base64(&changed, text).into());
     }
     let changed: serde_json::Value = serde_json::from_str(&changed).map_err(|_| Error::Internal)?;
     Ok(changed["text"].as_str().unwrap_or_default().to_owned().into())

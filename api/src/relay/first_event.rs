@@ -2,8 +2,8 @@
 //! any other failed call.
 
 use bytes::Bytes;
-use dialects::chat::{Block, Event, Failure, Keep};
-use dialects::sse::{Judge, Scanner};
+use dialects::chat::{Block, Event, EventAction, Failure};
+use dialects::sse::{EventInspector, Scanner};
 use dialects::{Reader, Wire};
 use engine::upstream::Client;
 use http_body_util::BodyExt;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// The start of a stream.
 #[derive(Debug, Default)]
-pub(crate) struct First {
+pub(crate) struct StreamStart {
     /// The chunks received so far, which the relay must forward.
     pub(crate) chunks: Vec<Bytes>,
     /// The error that the stream sent instead of content.
@@ -20,7 +20,7 @@ pub(crate) struct First {
     pub(crate) is_cut: bool,
 }
 
-struct Listener {
+struct ContentDetector {
     reader: Reader,
     events: Vec<Event>,
     has_said: bool,
@@ -29,11 +29,11 @@ struct Listener {
     failure: Option<Failure>,
 }
 
-impl Judge for Listener {
-    fn judge(&mut self, data: &[u8]) -> Keep {
+impl EventInspector for ContentDetector {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
         if !self.is_done() {
             // The relay reports events that cannot be parsed.
-            self.has_said = self.reader.event(data, &mut self.events).is_err();
+            self.has_said = self.reader.parse_event(data, &mut self.events).is_err();
         }
         for event in self.events.drain(..) {
             match event {
@@ -44,7 +44,7 @@ impl Judge for Listener {
             }
         }
         self.has_said |= self.is_of_kind && self.failure.is_none();
-        Keep::All
+        EventAction::All
     }
 
     fn is_done(&self) -> bool {
@@ -53,16 +53,16 @@ impl Judge for Listener {
 }
 
 /// Reads the stream until it produces content, fails or times out.
-pub(crate) async fn listen(
+pub(crate) async fn read_until_content(
     client: &Client,
     (wire, is_of_kind): (Wire, bool),
     body: &mut reqwest::Body,
     until: Instant,
-) -> First {
+) -> StreamStart {
     let mut scanner = Scanner::new(client.event_bytes_max);
     let reader = Reader::new(wire, "");
-    let mut listener = Listener { reader, events: Vec::new(), has_said: false, is_of_kind, failure: None };
-    let mut first = First::default();
+    let mut listener = ContentDetector { reader, events: Vec::new(), has_said: false, is_of_kind, failure: None };
+    let mut first = StreamStart::default();
     while !listener.is_done() {
         let Ok(frame) = tokio::time::timeout_at(until, body.frame()).await else { break };
         match frame.transpose() {

@@ -1,14 +1,14 @@
 //! Hands over a call whose response arrives on a WebSocket. The socket's owner takes the call from the HTTP response
 //! and is responsible for ending it.
 
-use super::Terms;
+use super::RelayOptions;
 use crate::settlement::Call;
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::endpoints::Attached;
+use dialects::endpoints::Attachments;
 use engine::routing::{ResolvedModel, Target};
-use engine::screening::AnswerRules;
-use engine::upstream::{Answer, ProviderSocket, take_socket};
+use engine::screening::ResponseRules;
+use engine::upstream::{ProviderSocket, UpstreamResponse, take_socket};
 use http::Response;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 /// The destination of a provider WebSocket, which serves every request of a realtime session.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
+pub(crate) struct RealtimeRoute {
     /// The model that the client requested. `found` may be a fallback for this model.
     pub(crate) asked: Arc<str>,
     pub(crate) found: ResolvedModel,
@@ -24,13 +24,13 @@ pub(crate) struct Line {
     pub(crate) model: Arc<str>,
     pub(crate) target: Arc<Target>,
     /// The conversation context that the provider has stored.
-    pub(crate) attached: Attached,
+    pub(crate) attached: Attachments,
 }
 
 /// The pipeline's output for a request on a WebSocket.
 #[derive(Debug)]
-pub(crate) struct OnLine {
-    pub(crate) line: Line,
+pub(crate) struct SocketCallInfo {
+    pub(crate) line: RealtimeRoute,
     /// The request body after the firewall was applied.
     pub(crate) body: Bytes,
     /// The output cap to send upstream. `output_max` is the worst-case output.
@@ -41,27 +41,32 @@ pub(crate) struct OnLine {
 /// A call that has been admitted and recorded in the journal.
 pub(crate) struct HeldCall {
     pub(crate) call: Call,
-    pub(crate) on: OnLine,
-    pub(crate) screening: Option<Arc<AnswerRules>>,
+    pub(crate) on: SocketCallInfo,
+    pub(crate) screening: Option<Arc<ResponseRules>>,
     pub(crate) deadline: Instant,
     /// The socket, if this call opened it.
     pub(crate) socket: Option<ProviderSocket>,
 }
 
 #[derive(Clone)]
-struct InReply(Arc<Mutex<Option<HeldCall>>>);
+struct HeldCallExtension(Arc<Mutex<Option<HeldCall>>>);
 
 impl HeldCall {
     /// Returns an empty response that carries the call in its extensions.
-    pub(super) fn reply(call: Call, on: OnLine, answer: &Answer, terms: Terms) -> Response<Body> {
+    pub(super) fn wrap_in_response(
+        call: Call,
+        on: SocketCallInfo,
+        answer: &UpstreamResponse,
+        terms: RelayOptions,
+    ) -> Response<Body> {
         let held = Self { call, on, screening: terms.screening, deadline: terms.deadline, socket: take_socket(answer) };
         let mut response = Response::new(Body::empty());
-        response.extensions_mut().insert(InReply(Arc::new(Mutex::new(Some(held)))));
+        response.extensions_mut().insert(HeldCallExtension(Arc::new(Mutex::new(Some(held)))));
         response
     }
 
     /// Takes the call from a response. Returns `None` for a rejection.
     pub(crate) fn take(reply: &mut Response<Body>) -> Option<Self> {
-        reply.extensions_mut().remove::<InReply>()?.0.lock().take()
+        reply.extensions_mut().remove::<HeldCallExtension>()?.0.lock().take()
     }
 }

@@ -4,20 +4,20 @@
 //! is dropped, which closes the upstream connection and settles the call.
 
 use super::deadline::Deadline;
-use super::{LINGER, NO_CALL, Terms};
+use super::{LINGER, MALFORMED_TOOL_CALL, RelayOptions};
 use crate::responses::StoredConversation;
-use crate::settlement::{Call, EndedBy, Ending};
+use crate::settlement::{Call, CallEnding, InterruptSource};
 use bytes::Bytes;
-use dialects::chat::{AnswerSummary, Event, Keep, Stop};
-use dialects::endpoints::{self, Kind};
+use dialects::chat::{Event, EventAction, ResponseSummary, StopReason};
+use dialects::endpoints::{self, EndpointKind};
 use dialects::gemini::reply::Framing;
 use dialects::openai::summary;
 use dialects::responses::reply::error_event;
-use dialects::sse::{Judge, Scanner};
+use dialects::sse::{EventInspector, Scanner};
 use dialects::{Family, Wire, Writer};
 use engine::envelope;
 use engine::error::Error;
-use engine::screening::{AnswerStream, Findings, LateEnd};
+use engine::screening::{DeferredCompletion, Findings, StreamScreener};
 use engine::upstream::Client;
 use futures_util::future::BoxFuture;
 use http::StatusCode;
@@ -46,10 +46,10 @@ pub(super) struct Relay {
     scanner: Scanner,
     reader: Reader,
     /// The firewall's filter for the stream.
-    screening: Option<Box<AnswerStream>>,
+    screening: Option<Box<StreamScreener>>,
     call: Option<Call>,
     /// The hook that ends the call when external guardrails inspect the stream.
-    pub(super) late_end: Option<LateEnd>,
+    pub(super) late_end: Option<DeferredCompletion>,
     id: RequestId,
     http_status: u16,
     idle_max: Duration,
@@ -64,7 +64,7 @@ pub(super) struct Relay {
 
 /// Parses upstream events, and translates them if the client uses another format.
 struct Reader {
-    seen: AnswerSummary,
+    seen: ResponseSummary,
     client: Wire,
     family: Family,
     id: RequestId,
@@ -72,8 +72,8 @@ struct Reader {
     /// The event parser, or `None` when OpenAI chat completions pass through unchanged.
     reader: Option<dialects::Reader>,
     /// The endpoint type, if it has its own event format.
-    kind: Option<&'static Kind>,
-    form: Form,
+    kind: Option<&'static EndpointKind>,
+    form: ForwardMode,
     /// The maximum number of bytes that may be buffered until the response ends.
     held_bytes_max: usize,
     events: Vec<Event>,
@@ -86,7 +86,7 @@ struct Reader {
 }
 
 /// The way in which upstream events are forwarded.
-enum Form {
+enum ForwardMode {
     /// Events pass through unchanged.
     Same,
     /// Events become the elements of a JSON array.
@@ -96,15 +96,15 @@ enum Form {
 }
 
 impl Reader {
-    fn new(terms: Terms, held_bytes_max: usize) -> Self {
-        let reader = dialects::Reader::new(terms.upstream, &terms.meta.id).turning(terms.turned);
+    fn new(terms: RelayOptions, held_bytes_max: usize) -> Self {
+        let reader = dialects::Reader::new(terms.upstream, &terms.meta.id).with_rewrites(terms.turned);
         let form = match terms.client == terms.upstream {
-            true if terms.meta.is_array => Form::Array(Framing::new(true)),
-            true => Form::Same,
-            false => Form::Other(Box::new(Writer::new(terms.client, terms.meta))),
+            true if terms.meta.is_array => ForwardMode::Array(Framing::new(true)),
+            true => ForwardMode::Same,
+            false => ForwardMode::Other(Box::new(Writer::new(terms.client, terms.meta))),
         };
         Self {
-            seen: AnswerSummary::new(terms.meter),
+            seen: ResponseSummary::new(terms.meter),
             client: terms.client,
             family: terms.client.family(),
             id: terms.id,
@@ -123,46 +123,46 @@ impl Reader {
     /// Writes the end of a completed stream.
     fn end(&mut self) {
         match &mut self.form {
-            Form::Same => {}
-            Form::Array(framing) => framing.end(&mut self.out),
-            Form::Other(writer) => writer.end(&mut self.out),
+            ForwardMode::Same => {}
+            ForwardMode::Array(framing) => framing.end(&mut self.out),
+            ForwardMode::Other(writer) => writer.end(&mut self.out),
         }
     }
 
     fn write(&mut self, event: Event) {
-        if event == Event::Stop(Stop::Malformed) && matches!(self.form, Form::Other(_)) {
-            self.broken = Some(NO_CALL);
+        if event == Event::Stop(StopReason::Malformed) && matches!(self.form, ForwardMode::Other(_)) {
+            self.broken = Some(MALFORMED_TOOL_CALL);
             return;
         }
         if let Event::Failed(failure) = &event {
             self.failed = true;
             match &mut self.form {
-                Form::Other(writer) if self.client == Wire::Responses => {
-                    writer.fail(&envelope::in_openai_words(failure, self.id), &mut self.out);
+                ForwardMode::Other(writer) if self.client == Wire::Responses => {
+                    writer.fail(&envelope::with_openai_code(failure, self.id), &mut self.out);
                 }
-                Form::Other(_) => self.put_error(&envelope::failure_text(failure, self.family, self.id)),
-                Form::Same | Form::Array(_) => {}
+                ForwardMode::Other(_) => self.write_error(&envelope::failure_text(failure, self.family, self.id)),
+                ForwardMode::Same | ForwardMode::Array(_) => {}
             }
             return;
         }
-        if let Form::Other(writer) = &mut self.form {
-            writer.event(event, &mut self.out);
-            if writer.held_bytes() > self.held_bytes_max {
+        if let ForwardMode::Other(writer) = &mut self.form {
+            writer.write_event(event, &mut self.out);
+            if writer.buffered_bytes() > self.held_bytes_max {
                 self.broken = Some("is too large");
             }
         }
     }
 
     /// Writes the error that ends a stream, as an event or as the last element of an array.
-    fn put_error(&mut self, error: &str) {
+    fn write_error(&mut self, error: &str) {
         let is_element = match &mut self.form {
-            Form::Array(framing) => {
-                framing.put(&mut self.out, error);
+            ForwardMode::Array(framing) => {
+                framing.write_element(&mut self.out, error);
                 framing.end(&mut self.out);
                 true
             }
-            Form::Other(writer) => writer.end_array(error, &mut self.out),
-            Form::Same => false,
+            ForwardMode::Other(writer) => writer.end_array(error, &mut self.out),
+            ForwardMode::Same => false,
         };
         if !is_element {
             self.out.extend_from_slice(envelope::as_event(error, self.family).as_bytes());
@@ -170,14 +170,14 @@ impl Reader {
     }
 
     /// Writes the end of an interrupted stream.
-    fn break_off(&mut self, error: &Error) {
+    fn write_interruption(&mut self, error: &Error) {
         if self.client != Wire::Responses {
-            return self.put_error(&envelope::text(error, self.family, self.id));
+            return self.write_error(&envelope::text(error, self.family, self.id));
         }
         let failure = envelope::failure(error);
         match &mut self.form {
-            Form::Other(writer) => writer.fail(&failure, &mut self.out),
-            Form::Same | Form::Array(_) => {
+            ForwardMode::Other(writer) => writer.fail(&failure, &mut self.out),
+            ForwardMode::Same | ForwardMode::Array(_) => {
                 let sequence = self.reader.as_ref().map_or(0, dialects::Reader::next_sequence);
                 self.out.extend_from_slice(error_event(&failure, sequence).as_bytes());
             }
@@ -185,23 +185,23 @@ impl Reader {
     }
 
     /// Returns the complete response object, if the client's API format has one.
-    fn whole(&mut self) -> Option<String> {
+    fn full_response(&mut self) -> Option<String> {
         match &mut self.form {
-            Form::Other(writer) => writer.whole(),
-            Form::Same | Form::Array(_) => self.reader.as_mut().and_then(dialects::Reader::whole),
+            ForwardMode::Other(writer) => writer.take_response(),
+            ForwardMode::Same | ForwardMode::Array(_) => self.reader.as_mut().and_then(dialects::Reader::take_response),
         }
     }
 
     /// Returns the bytes for the client: either the scanned bytes or their rewritten form.
-    fn goes_on(&mut self, passed: Bytes) -> Bytes {
-        if matches!(self.form, Form::Same) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
+    fn client_bytes(&mut self, passed: Bytes) -> Bytes {
+        if matches!(self.form, ForwardMode::Same) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
     }
 }
 
-impl Judge for Reader {
-    fn judge(&mut self, data: &[u8]) -> Keep {
+impl EventInspector for Reader {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
         if self.failed || self.broken.is_some() {
-            return Keep::All;
+            return EventAction::All;
         }
         if let Some(kind) = self.kind {
             return endpoints::read_event(kind, data, &mut self.seen);
@@ -210,20 +210,20 @@ impl Judge for Reader {
             return summary::read_event(data, self.usage_injected, &mut self.seen);
         };
         let mut events = std::mem::take(&mut self.events);
-        let outcome = reader.event(data, &mut events);
+        let outcome = reader.parse_event(data, &mut events);
         for event in events.drain(..) {
-            self.seen.note(&event);
+            self.seen.record(&event);
             self.write(event);
         }
         // Reuse the allocation.
         self.events = events;
-        if let Form::Array(framing) = &mut self.form {
-            framing.put(&mut self.out, &String::from_utf8_lossy(data));
+        if let ForwardMode::Array(framing) = &mut self.form {
+            framing.write_element(&mut self.out, &String::from_utf8_lossy(data));
         }
-        if let (Err(cause), false) = (outcome, matches!(self.form, Form::Same)) {
+        if let (Err(cause), false) = (outcome, matches!(self.form, ForwardMode::Same)) {
             self.broken = Some(cause);
         }
-        Keep::All
+        EventAction::All
     }
 
     fn is_done(&self) -> bool {
@@ -237,10 +237,10 @@ impl Relay {
         call: Call,
         status: StatusCode,
         upstream: reqwest::Body,
-        mut terms: Terms,
+        mut terms: RelayOptions,
     ) -> Self {
         let now = Instant::now();
-        let screened = |rules| Box::new(AnswerStream::new(rules, terms.client, terms.meta.is_array));
+        let screened = |rules| Box::new(StreamScreener::new(rules, terms.client, terms.meta.is_array));
         Self {
             screening: terms.screening.take().map(screened),
             upstream: Some(upstream),
@@ -264,24 +264,24 @@ impl Relay {
     }
 
     /// Processes an upstream chunk and returns the bytes to forward, if any.
-    fn take(&mut self, chunk: Bytes) -> Option<Bytes> {
+    fn process_chunk(&mut self, chunk: Bytes) -> Option<Bytes> {
         self.last_byte = Instant::now();
-        self.call.iter_mut().for_each(|call| call.hears_its_supplier(&chunk));
+        self.call.iter_mut().for_each(|call| call.detect_preemption(&chunk));
         match self.scanner.push(chunk, &mut self.reader) {
             Err(_) => Some(self.fail(&Error::UpstreamBroken("contains a stream event that is too large"))),
             Ok(passed) => {
-                if let Some(ended) = self.break_off() {
+                if let Some(ended) = self.abort_on_error() {
                     return Some(ended);
                 }
                 if !self.has_begun && !self.reader.failed {
                     self.has_begun = true;
-                    self.call.iter_mut().for_each(Call::answer_begins);
+                    self.call.iter_mut().for_each(Call::mark_first_token);
                 }
                 let is_done = self.reader.seen.done;
                 if is_done {
                     self.reader.end();
                 }
-                let out = match self.screened(passed, false) {
+                let out = match self.screen_chunk(passed, false) {
                     Ok(out) => out,
                     Err(ended) => return Some(ended),
                 };
@@ -290,17 +290,17 @@ impl Relay {
                 }
                 self.settle(None);
                 self.linger();
-                self.hold(out)
+                self.defer_until_stored(out)
             }
         }
     }
 
     /// Returns the bytes for the client after applying the firewall. If a rule blocks the stream, `Err` contains its
     /// final bytes.
-    fn screened(&mut self, passed: Bytes, is_last: bool) -> Result<Bytes, Bytes> {
-        let out = self.reader.goes_on(passed);
+    fn screen_chunk(&mut self, passed: Bytes, is_last: bool) -> Result<Bytes, Bytes> {
+        let out = self.reader.client_bytes(passed);
         let Some(screening) = &mut self.screening else { return Ok(out) };
-        let outcome = screening.pass(out).and_then(|out| match is_last {
+        let outcome = screening.screen_events(out).and_then(|out| match is_last {
             true => Ok(Bytes::from([&out, screening.finish()?.as_bytes()].concat())),
             false => Ok(out),
         });
@@ -308,19 +308,19 @@ impl Relay {
             Ok(out) => return Ok(out),
             Err(blocked) => blocked,
         };
-        let end = screening.blocked(&blocked, self.reader.seen.written.tokens());
+        let end = screening.finish_blocked(&blocked, self.reader.seen.written.tokens());
         tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
         self.upstream = None;
         if let Some(findings) = self.call.as_mut().and_then(Call::findings) {
-            findings.blocked(&blocked);
+            findings.record_block(&blocked);
         }
-        self.settle(Some(EndedBy::Us));
+        self.settle(Some(InterruptSource::Us));
         Err(Bytes::from(end))
     }
 
     /// Ends a translated stream if the upstream sent an error or an unreadable event.
-    fn break_off(&mut self) -> Option<Bytes> {
-        if matches!(self.reader.form, Form::Same) {
+    fn abort_on_error(&mut self) -> Option<Bytes> {
+        if matches!(self.reader.form, ForwardMode::Same) {
             return None;
         }
         if let Some(cause) = self.reader.broken {
@@ -328,11 +328,11 @@ impl Relay {
         }
         if self.reader.failed {
             self.upstream = None;
-            self.settle(Some(EndedBy::Upstream));
-            if let Form::Array(framing) = &mut self.reader.form {
+            self.settle(Some(InterruptSource::Upstream));
+            if let ForwardMode::Array(framing) = &mut self.reader.form {
                 framing.end(&mut self.reader.out);
             }
-            return Some(self.reader.goes_on(Bytes::new()));
+            return Some(self.reader.client_bytes(Bytes::new()));
         }
         None
     }
@@ -341,7 +341,7 @@ impl Relay {
     fn close(&mut self) -> Option<Bytes> {
         self.upstream = None;
         let rest = self.scanner.finish(&mut self.reader);
-        if let Some(ended) = self.break_off() {
+        if let Some(ended) = self.abort_on_error() {
             return Some(ended);
         }
         if !self.reader.seen.done && !self.reader.seen.finished {
@@ -350,29 +350,29 @@ impl Relay {
         if !self.reader.seen.done {
             self.reader.end();
         }
-        let rest = match self.screened(rest, true) {
+        let rest = match self.screen_chunk(rest, true) {
             Ok(rest) => rest,
             Err(ended) => return Some(ended),
         };
         self.settle(None);
-        self.hold(rest)
+        self.defer_until_stored(rest)
     }
 
     /// Delays the final bytes until the response is stored. Returns them immediately if the response is not to be
     /// stored.
-    fn hold(&mut self, last: Bytes) -> Option<Bytes> {
+    fn defer_until_stored(&mut self, last: Bytes) -> Option<Bytes> {
         let whole = self
             .conversation
             .take()
-            .filter(|conversation| conversation.keeps())
-            .and_then(|conversation| Some((conversation, self.whole()?)));
+            .filter(|conversation| conversation.should_store())
+            .and_then(|conversation| Some((conversation, self.full_response()?)));
         if let Some((conversation, whole)) = whole {
-            let rules = self.screening.as_ref().and_then(|screening| screening.outside());
+            let rules = self.screening.as_ref().and_then(|screening| screening.external_rules());
             self.held = Some(Box::pin(async move {
-                let Some(rules) = rules else { return conversation.keep(whole.into(), last).await };
+                let Some(rules) = rules else { return conversation.store_response(whole.into(), last).await };
                 // A response that an external guardrail blocks is not stored.
                 match rules.screen(&whole, &mut Findings::default()).await {
-                    Ok(screened) => conversation.keep(screened.unwrap_or(whole).into(), last).await,
+                    Ok(screened) => conversation.store_response(screened.unwrap_or(whole).into(), last).await,
                     Err(_) => last,
                 }
             }));
@@ -382,10 +382,10 @@ impl Relay {
     }
 
     /// Returns the complete response as the client received it.
-    fn whole(&mut self) -> Option<String> {
-        let whole = self.reader.whole()?;
+    fn full_response(&mut self) -> Option<String> {
+        let whole = self.reader.full_response()?;
         let Some(screening) = &self.screening else { return Some(whole) };
-        screening.whole(&whole).map(|screened| screened.unwrap_or(whole))
+        screening.screen_assembled(&whole).map(|screened| screened.unwrap_or(whole))
     }
 
     /// Settles the usage of an interrupted stream, and ends the client's stream with an error.
@@ -395,25 +395,25 @@ impl Relay {
         // Flush buffered text first, unless a rule blocks it.
         let rest = self.screening.as_mut().and_then(|screening| screening.finish().ok()).unwrap_or_default();
         self.reader.out.extend_from_slice(rest.as_bytes());
-        self.settle(Some(EndedBy::of(error)));
-        self.reader.break_off(error);
+        self.settle(Some(InterruptSource::from_error(error)));
+        self.reader.write_interruption(error);
         Bytes::from(std::mem::take(&mut self.reader.out))
     }
 
-    fn settle(&mut self, cut: Option<EndedBy>) {
+    fn settle(&mut self, cut: Option<InterruptSource>) {
         let Some(mut call) = self.call.take() else { return };
         if let (Some(screening), Some(findings)) = (&mut self.screening, call.findings()) {
             findings.answer.extend(std::mem::take(&mut screening.findings));
         }
-        call.compare(&self.reader.seen);
+        call.compare_token_counts(&self.reader.seen);
         let usage = call.usage(&mut self.reader.seen);
         let http_status = self.http_status;
         let ending = match cut {
-            None => Ending::Answered { http_status, usage },
-            Some(by) => Ending::Cut { http_status, usage, by },
+            None => CallEnding::Answered { http_status, usage },
+            Some(by) => CallEnding::Cut { http_status, usage, by },
         };
         let Some(late_end) = &self.late_end else { return call.end(ending) };
-        late_end.is_due(move |outside| {
+        late_end.register(move |outside| {
             if let Some(findings) = call.findings() {
                 findings.outside = outside;
             }
@@ -441,11 +441,11 @@ impl Relay {
     }
 
     /// Returns the bytes to send while the upstream is idle: a ping, or an error after a timeout.
-    fn poll_silence(&mut self, cx: &mut Context<'_>) -> Option<Bytes> {
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Option<Bytes> {
         while self.alarm.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
-            let is_over = self.deadline.is_over(now);
-            let until = self.deadline.at().min(self.last_byte + self.idle_max);
+            let is_over = self.deadline.has_expired(now);
+            let until = self.deadline.expires_at().min(self.last_byte + self.idle_max);
             if is_over || now >= until {
                 return Some(self.fail(&Error::UpstreamTimeout));
             }
@@ -470,16 +470,16 @@ impl Body for Relay {
         let this = &mut *self;
         while let Some(upstream) = &mut this.upstream {
             if let Some(chunk) = this.first.next() {
-                if let Some(out) = this.take(chunk) {
+                if let Some(out) = this.process_chunk(chunk) {
                     return Poll::Ready(Some(Ok(Frame::data(out))));
                 }
                 continue;
             }
             let out = match Pin::new(upstream).poll_frame(cx) {
-                Poll::Ready(Some(Ok(frame))) => frame.into_data().ok().and_then(|chunk| this.take(chunk)),
+                Poll::Ready(Some(Ok(frame))) => frame.into_data().ok().and_then(|chunk| this.process_chunk(chunk)),
                 Poll::Ready(Some(Err(_))) => Some(this.fail(&Error::UpstreamCut)),
                 Poll::Ready(None) => this.close(),
-                Poll::Pending => match this.poll_silence(cx) {
+                Poll::Pending => match this.poll_idle(cx) {
                     Some(sign) => return Poll::Ready(Some(Ok(Frame::data(sign)))),
                     None => return Poll::Pending,
                 },
@@ -506,6 +506,6 @@ impl Body for Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.settle(Some(EndedBy::Client));
+        self.settle(Some(InterruptSource::Client));
     }
 }

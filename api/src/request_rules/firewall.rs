@@ -1,18 +1,18 @@
 //! Screens a request with the firewall rules that apply to its caller and model.
 
 use crate::model_policy::ModelNames;
-use ::firewall::rules::{Mode, Whose};
+use ::firewall::rules::{Mode, RuleSubject};
 use bytes::Bytes;
-use dialects::embed::{self, Tokens};
+use dialects::embed::{self, DecodedInput};
 use dialects::endpoints;
 use dialects::request_outline::RequestOutline;
 use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::app::App;
 use engine::error::Error;
-use engine::off_reactor::pass_off_reactor;
+use engine::off_reactor::scan_off_reactor;
 use engine::request_context::RequestContext;
-use engine::screening::{self, AnswerRules, Outside, Screen};
+use engine::screening::{self, ExternalFilters, RequestScreen, ResponseRules};
 use std::sync::Arc;
 use store::identity::Caller;
 
@@ -26,9 +26,14 @@ pub(crate) fn screen_for<'a>(
     caller: &Caller,
     model: &ModelNames,
     others: impl IntoIterator<Item = &'a ModelNames>,
-) -> Result<Option<Screen>, Error> {
+) -> Result<Option<RequestScreen>, Error> {
     let others: Vec<_> = others.into_iter().filter(|other| *other != model).map(ModelNames::as_strs).collect();
-    app.firewall.screen(Whose { key: caller.key_id, team: caller.team, model: model.as_strs(), other_models: &others })
+    app.firewall.screen(RuleSubject {
+        key: caller.key_id,
+        team: caller.team,
+        model: model.as_strs(),
+        other_models: &others,
+    })
 }
 
 /// Applies `screen` to a request. Returns the request as it may be forwarded, and the rules for its response.
@@ -38,48 +43,48 @@ pub(crate) fn screen_for<'a>(
 /// # Errors
 /// Returns [`Error::Rule`] if a rule blocks the request, and [`Error::RulesUnavailable`] if an external filter does not
 /// respond.
-pub(crate) async fn screened(
+pub(crate) async fn screen_request(
     app: &App,
     route: &Route,
-    (caller, tokenizer, screen): (&Arc<Caller>, Tokenizer, Option<Screen>),
+    (caller, tokenizer, screen): (&Arc<Caller>, Tokenizer, Option<RequestScreen>),
     asked: Arc<RequestOutline>,
     body: Bytes,
     context: &mut RequestContext,
-) -> Result<(Arc<RequestOutline>, Bytes, Option<Arc<AnswerRules>>), Error> {
+) -> Result<(Arc<RequestOutline>, Bytes, Option<Arc<ResponseRules>>), Error> {
     let earlier = std::mem::take(&mut context.findings);
     let Some(screen) = screen else { return Ok((asked, body, None)) };
     // Token IDs are decoded to text for screening, and are forwarded unchanged if nothing matches.
     let numbers = match asked.wire == Wire::Embeddings && asked.kind.is_none() {
-        true => pass_off_reactor(&body, move |body| embed::readable(body, tokenizer)).await?,
+        true => scan_off_reactor(&body, move |body| embed::decode_token_ids(body, tokenizer)).await?,
         false => None,
     };
     let (readable, is_unreadable) = match numbers {
-        Some(Tokens::Readable(text)) => (app.bodies.memory.own(caller.key_id, text.into())?, false),
-        Some(Tokens::TooMany) => {
+        Some(DecodedInput::Readable(text)) => (app.bodies.memory.track_body(caller.key_id, text.into())?, false),
+        Some(DecodedInput::TooMany) => {
             let message = "The request has more than 1,000,000 token IDs, which is more than guardrails can scan. Split \
                 it into smaller requests.";
             return Err(Error::invalid("input", message));
         }
-        Some(Tokens::Unreadable) => (body.clone(), true),
+        Some(DecodedInput::Unreadable) => (body.clone(), true),
         None => (body.clone(), endpoints::is_unreadable(&asked, &body)),
     };
     let screen = if is_unreadable { screen.with_unreadable() } else { screen };
     let services = app.firewall_services.clone();
     let request = context.arrival.id;
-    let outside = || Outside { services, caller: caller.clone(), request };
+    let outside = || ExternalFilters { services, caller: caller.clone(), request };
     let findings = &mut context.findings;
     let outcome = Box::pin(screening::screen(screen, asked.wire, &readable, outside, findings)).await;
-    app.firewall_counts.note(&findings.without(&earlier));
+    app.firewall_counts.record(&findings.without(&earlier));
     if let (Err(Error::Rule { .. }), Some((rule, ..))) =
         (&outcome, findings.iter().find(|(_, mode, _)| *mode == Mode::Enforce))
     {
         tracing::debug!(request_id = %request, rule = %rule, found = %findings, "a guardrail blocked a request");
-        app.firewall_counts.refused(rule, caller.team);
+        app.firewall_counts.record_block(rule, caller.team);
     }
     let (changed, answer) = outcome?;
     let Some(changed) = changed else { return Ok((asked, body, answer)) };
-    let body = app.bodies.memory.own(caller.key_id, changed.into())?;
+    let body = app.bodies.memory.track_body(caller.key_id, changed.into())?;
     let route = route.clone();
-    let asked = pass_off_reactor(&body, move |body| Wire::head(&route, body)).await??;
+    let asked = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
     Ok((Arc::new(asked), body, answer))
 }

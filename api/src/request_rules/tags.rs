@@ -5,22 +5,22 @@ use engine::error::Error;
 use engine::request_context::RequestContext;
 use http::{HeaderMap, HeaderName};
 use std::sync::Arc;
-use store::identity::{TAG_CHARS_MAX, WrongTag, read_tag};
+use store::identity::{InvalidTag, TAG_CHARS_MAX, read_tag};
 
 const HEADER: HeaderName = HeaderName::from_static("x-tokligence-tag");
 
 /// Reads the tag from the headers of an arriving request.
-pub(crate) fn tag(headers: &HeaderMap) -> Result<Option<Arc<str>>, WrongTag> {
+pub(crate) fn tag(headers: &HeaderMap) -> Result<Option<Arc<str>>, InvalidTag> {
     let Some(value) = headers.get(HEADER) else {
         // LiteLLM clients send a list of tags. An invalid tag there is ignored instead of rejecting the request.
         let first = headers.get("x-litellm-tags").and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
         return Ok(first.and_then(|tags| read_tag(tags.split(',').next()?).ok()?));
     };
-    read_tag(std::str::from_utf8(value.as_bytes()).map_err(|_| WrongTag)?)
+    read_tag(std::str::from_utf8(value.as_bytes()).map_err(|_| InvalidTag)?)
 }
 
 /// Rejects a request whose tag is invalid.
-pub(super) fn look(context: &RequestContext) -> Result<(), Error> {
+pub(super) fn validate(context: &RequestContext) -> Result<(), Error> {
     let problem = || {
         let text =
             format!("The X-Tokligence-Tag header must be printable UTF-8 text of at most {TAG_CHARS_MAX} characters.");
@@ -43,9 +43,9 @@ mod tests {
             assert_eq!(read(format!(" {text} ").as_bytes()), Ok(Some(text.into())));
         }
         for wrong in ["x".repeat(TAG_CHARS_MAX + 1).as_str(), "a\tb", "a\u{9b}31m", "a\u{202e}b", "a\u{feff}"] {
-            assert_eq!(read(wrong.as_bytes()), Err(WrongTag), "{wrong:?}");
+            assert_eq!(read(wrong.as_bytes()), Err(InvalidTag), "{wrong:?}");
         }
-        assert_eq!(read(b"\xff"), Err(WrongTag));
+        assert_eq!(read(b"\xff"), Err(InvalidTag));
         let of_litellm = |tags: &'static str| {
             HeaderMap::from_iter([("x-litellm-tags".parse().unwrap(), HeaderValue::from_static(tags))])
         };

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use dialects::request_outline::RequestOutline;
 use engine::app::App;
-use engine::error::{Error, short};
+use engine::error::{Error, truncate_input};
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
 use gateway_config::ToolLoops;
@@ -24,7 +24,7 @@ struct RepeatedCall {
 ///
 /// # Errors
 /// Returns [`Error::Rule`] if the call was repeated too often.
-pub(super) async fn look(
+pub(super) async fn check_request(
     app: &App,
     asked: &Arc<RequestOutline>,
     body: &Bytes,
@@ -33,10 +33,10 @@ pub(super) async fn look(
     if !app.tool_loops.enabled {
         return Ok(());
     }
-    Box::pin(find_out(app, asked.clone(), body, context)).await
+    Box::pin(detect_loop(app, asked.clone(), body, context)).await
 }
 
-async fn find_out(
+async fn detect_loop(
     app: &App,
     asked: Arc<RequestOutline>,
     body: &Bytes,
@@ -45,7 +45,7 @@ async fn find_out(
     let config = app.tool_loops.clone();
     let found = off_reactor(body, move |body| check(&config, &asked, body)).await?;
     if let Err(Error::Rule { .. }) | Ok(Some(_)) = &found {
-        app.metrics.tool_loop(found.is_err());
+        app.metrics.record_tool_loop(found.is_err());
     }
     context.tool_loop = found?.map(|found| found.times);
     Ok(())
@@ -58,15 +58,15 @@ async fn find_out(
 fn check(config: &ToolLoops, asked: &RequestOutline, body: &[u8]) -> Result<Option<RepeatedCall>, Error> {
     let Some(found) = find(asked, body) else { return Ok(None) };
     match found.times {
-        times if times >= config.refuse_at => Err(refused(&found)),
+        times if times >= config.refuse_at => Err(loop_error(&found)),
         times if times >= config.warn_at => Ok(Some(found)),
         _ => Ok(None),
     }
 }
 
-fn refused(found: &RepeatedCall) -> Error {
+fn loop_error(found: &RepeatedCall) -> Error {
     let RepeatedCall { name, times } = found;
-    let name = short(name);
+    let name = truncate_input(name);
     let problem = format!(
         "Tool \"{name}\" was called {times} times with the same arguments since the last user message, \
          which looks like a loop. Send a new user message to continue."
@@ -76,18 +76,18 @@ fn refused(found: &RepeatedCall) -> Error {
 
 /// Returns the last tool call and the number of times that it was made since the last user message.
 fn find(asked: &RequestOutline, body: &[u8]) -> Option<RepeatedCall> {
-    let turns: Vec<Value> = serde_json::from_str(asked.member(body, asked.wire.turns()?)?).ok()?;
+    let turns: Vec<Value> = serde_json::from_str(asked.member(body, asked.wire.turns_field()?)?).ok()?;
     let mut calls = Vec::new();
     for turn in &turns {
         if is_by_user(turn) {
             calls.clear();
         }
-        calls_of(turn, &mut calls);
+        collect_tool_calls(turn, &mut calls);
     }
     // Arguments are parsed one call at a time, because the request's limits do not cover JSON inside strings.
     let (name, arguments) = calls.last()?;
-    let arguments = read(arguments);
-    let times = calls.iter().filter(|call| call.0 == *name && read(call.1) == arguments).count();
+    let arguments = parse_arguments(arguments);
+    let times = calls.iter().filter(|call| call.0 == *name && parse_arguments(call.1) == arguments).count();
     Some(RepeatedCall { name: (*name).to_owned(), times: u32::try_from(times).unwrap_or(u32::MAX) })
 }
 
@@ -107,7 +107,7 @@ fn is_by_user(turn: &Value) -> bool {
 
 /// Appends the name and arguments of each tool call in a turn. Each API format has a distinct call shape, so all shapes
 /// can be tried.
-fn calls_of<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>) {
+fn collect_tool_calls<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>) {
     let functions = turn["tool_calls"].as_array().into_iter().flatten().map(|call| &call["function"]);
     let item = (turn["type"] == "function_call").then_some(turn);
     let of_parts = parts(turn).iter().filter_map(|part| match part["type"].as_str() {
@@ -121,9 +121,9 @@ fn calls_of<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>) {
 }
 
 /// Returns the arguments as a JSON value, parsing them if they are a string.
-fn read(arguments: &Value) -> Value {
+fn parse_arguments(arguments: &Value) -> Value {
     let Value::String(text) = arguments else { return arguments.clone() };
-    dialects::shape::tree(text).unwrap_or_else(|| arguments.clone())
+    dialects::shape::parse_tree(text).unwrap_or_else(|| arguments.clone())
 }
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
     const ON: ToolLoops = ToolLoops { enabled: true, warn_at: 3, refuse_at: 5 };
 
     fn looked(wire: Wire, body: &[u8]) -> Result<Option<RepeatedCall>, Error> {
-        check(&ON, &Wire::head(&Route::of(wire), body).unwrap(), body)
+        check(&ON, &Wire::parse_outline(&Route::from_wire(wire), body).unwrap(), body)
     }
 
     /// Builds a conversation that calls a tool with each of these arguments in order.
@@ -208,7 +208,8 @@ mod tests {
         let b = call(r#"{ "b": 2, "a": 1 }"#);
         let body = |turns: &[&Value]| json!({"model": "m", "messages": turns}).to_string().into_bytes();
         let times = |turns: &[&Value]| {
-            find(&Wire::head(&Route::of(Wire::Chat), &body(turns)).unwrap(), &body(turns)).map(|found| found.times)
+            find(&Wire::parse_outline(&Route::from_wire(Wire::Chat), &body(turns)).unwrap(), &body(turns))
+                .map(|found| found.times)
         };
         assert_eq!(times(&[&a, &b, &a]), Some(3));
         assert_eq!(times(&[&a, &b, &a, &user]), None);

@@ -4,8 +4,8 @@
 //! that holds the end user's ID. Earlier releases can read such a row during a rolling upgrade. Their own rows have no such field, and
 //! remain available to the whole key.
 
-use crate::credential::IN_BODY;
-use engine::encrypted_conversations::SealedConversations;
+use crate::credential::END_USER_IN_BODY;
+use engine::encrypted_conversations::EncryptedConversations;
 use store::conversations::StoredResponse;
 use store::identity::Caller;
 
@@ -15,7 +15,7 @@ const FIELD_END: &str = r#"","#;
 /// The stored responses that one caller can access.
 #[derive(Clone, Debug)]
 pub(super) struct OwnResponses {
-    store: SealedConversations,
+    store: EncryptedConversations,
     pub(super) key_id: [u8; 16],
     access: Access,
 }
@@ -30,8 +30,8 @@ enum Access {
 
 impl OwnResponses {
     /// Returns the responses of the caller of a request that has a body.
-    pub(super) fn new(store: &SealedConversations, caller: &Caller) -> Self {
-        let access = match caller.people_by() {
+    pub(super) fn new(store: &EncryptedConversations, caller: &Caller) -> Self {
+        let access = match caller.end_user_source() {
             Some(_) => Access::EndUser(caller.user.map(hex::encode).unwrap_or_default()),
             None => Access::Key,
         };
@@ -39,13 +39,13 @@ impl OwnResponses {
     }
 
     /// Returns the responses of the caller of a `GET` or `DELETE` request, which can name an end user only in a header.
-    pub(super) fn without_body(store: &SealedConversations, caller: &Caller) -> Self {
+    pub(super) fn without_body(store: &EncryptedConversations, caller: &Caller) -> Self {
         let own = Self::new(store, caller);
-        if caller.people_by() == Some(IN_BODY) { Self { access: Access::Key, ..own } } else { own }
+        if caller.end_user_source() == Some(END_USER_IN_BODY) { Self { access: Access::Key, ..own } } else { own }
     }
 
     /// Stores a response. Returns false if there is no space for it.
-    pub(super) async fn keep(
+    pub(super) async fn save(
         &self,
         response: &mut StoredResponse,
         before: &[String],
@@ -55,29 +55,29 @@ impl OwnResponses {
             let fields = response.response.trim_start().strip_prefix('{').unwrap_or("}");
             response.response = [FIELD_START, id, FIELD_END, fields].concat();
         }
-        self.store.keep(self.key_id, response, before, total_max).await
+        self.store.save(self.key_id, response, before, total_max).await
     }
 
-    pub(super) async fn one(&self, id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
-        Ok(self.store.one(self.key_id, id).await?.and_then(|response| self.if_own(response)))
+    pub(super) async fn get(&self, id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
+        Ok(self.store.get(self.key_id, id).await?.and_then(|response| self.filter_owned(response)))
     }
 
     /// Returns a response and all earlier ones, oldest first. The list is empty if any of them is missing or belongs to another end user.
     pub(super) async fn conversation(&self, id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
         let all = self.store.conversation(self.key_id, id).await?;
-        Ok(all.into_iter().map(|response| self.if_own(response)).collect::<Option<_>>().unwrap_or_default())
+        Ok(all.into_iter().map(|response| self.filter_owned(response)).collect::<Option<_>>().unwrap_or_default())
     }
 
     /// Deletes a response. Returns false if the caller has none with this ID.
     pub(super) async fn remove(&self, id: &str) -> Result<bool, sqlx::Error> {
-        if matches!(self.access, Access::EndUser(_)) && self.one(id).await?.is_none() {
+        if matches!(self.access, Access::EndUser(_)) && self.get(id).await?.is_none() {
             return Ok(false);
         }
         self.store.remove(self.key_id, id).await
     }
 
     /// Returns the response without the owner field, unless it belongs to another end user.
-    fn if_own(&self, mut stored: StoredResponse) -> Option<StoredResponse> {
+    fn filter_owned(&self, mut stored: StoredResponse) -> Option<StoredResponse> {
         let Some(rest) = stored.response.strip_prefix(FIELD_START) else { return Some(stored) };
         let (owner, fields) = rest.split_once(FIELD_END)?;
         if matches!(&self.access, Access::EndUser(id) if id != owner) {

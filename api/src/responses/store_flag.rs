@@ -5,8 +5,8 @@ use std::ops::Range;
 
 /// Returns the final bytes, which contain `response`, with `store` set to false. Bytes that were already sent are not
 /// corrected.
-pub(super) fn without_promise(response: &[u8], last: Bytes) -> Bytes {
-    let Some(place) = promise(response) else { return last };
+pub(super) fn clear_store_flag(response: &[u8], last: Bytes) -> Bytes {
+    let Some(place) = find_store_flag(response) else { return last };
     let Some(begin) = memchr::memmem::find(&last, response) else { return last };
     let before = &last[..begin + place.start];
     let after = &last[begin + place.end..];
@@ -14,7 +14,7 @@ pub(super) fn without_promise(response: &[u8], last: Bytes) -> Bytes {
 }
 
 /// Returns the position of the value `true` of a JSON object's top-level `store` field.
-fn promise(json: &[u8]) -> Option<Range<usize>> {
+fn find_store_flag(json: &[u8]) -> Option<Range<usize>> {
     let mut depth = 0usize;
     let mut at = 0;
     let mut last = &b""[..];
@@ -23,7 +23,7 @@ fn promise(json: &[u8]) -> Option<Range<usize>> {
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth = depth.saturating_sub(1),
             b'"' => {
-                let end = at + 1 + end_of_text(&json[at + 1..])?;
+                let end = at + 1 + find_closing_quote(&json[at + 1..])?;
                 last = &json[at + 1..end];
                 at = end;
             }
@@ -39,7 +39,7 @@ fn promise(json: &[u8]) -> Option<Range<usize>> {
 }
 
 /// Returns the offset of the closing quote of a JSON string whose opening quote has been read.
-fn end_of_text(rest: &[u8]) -> Option<usize> {
+fn find_closing_quote(rest: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
         at += memchr::memchr2(b'"', b'\\', &rest[at..])?;
@@ -62,12 +62,12 @@ mod tests {
         let response =
             r#"{"id":"r","metadata":{"store": true},"output":[{"text":"\"store\": true \\"}],"store" : true,"x":1}"#;
         let event = format!("event: response.completed\ndata: {{\"response\":{response}}}\n\n");
-        let told = without_promise(response.as_bytes(), event.clone().into());
+        let told = clear_store_flag(response.as_bytes(), event.clone().into());
         assert_eq!(String::from_utf8_lossy(&told), event.replace(r#""store" : true"#, r#""store" : false"#));
         for (response, last) in
             [(r#"{"store":false}"#, r#"{"store":false}"#), ("{", "{"), (r#"{"store":true}"#, "rest")]
         {
-            assert_eq!(super::without_promise(response.as_bytes(), Bytes::from_static(last.as_bytes())), last);
+            assert_eq!(super::clear_store_flag(response.as_bytes(), Bytes::from_static(last.as_bytes())), last);
         }
     }
 }

@@ -16,7 +16,7 @@ impl TrustedProxies {
         Self(config.proxies())
     }
 
-    fn has(&self, address: IpAddr) -> bool {
+    fn contains(&self, address: IpAddr) -> bool {
         self.0.iter().any(|network| network.contains(&address))
     }
 
@@ -24,16 +24,16 @@ impl TrustedProxies {
     ///
     /// Each proxy appends its own peer, so the client is the rightmost address that is not a trusted proxy. Entries to
     /// the left of that address may be forged.
-    pub(super) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-        if self.0.is_empty() || !self.has(peer) {
+    pub(super) fn client_address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+        if self.0.is_empty() || !self.contains(peer) {
             return peer;
         }
         let lines = headers.get_all(FORWARDED_FOR).into_iter().filter_map(|value| value.to_str().ok());
         let mut heard: Vec<&str> = lines.flat_map(|line| line.split(',')).collect();
         let mut client = peer;
-        while let Some(address) = heard.pop().and_then(address) {
+        while let Some(address) = heard.pop().and_then(parse_address) {
             client = address;
-            if !self.has(address) {
+            if !self.contains(address) {
                 break;
             }
         }
@@ -42,7 +42,7 @@ impl TrustedProxies {
 }
 
 /// Parses an `X-Forwarded-For` entry, which may include a port.
-fn address(text: &str) -> Option<IpAddr> {
+fn parse_address(text: &str) -> Option<IpAddr> {
     let text = text.trim();
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     let address = bare.parse().ok().or_else(|| Some(text.parse::<SocketAddr>().ok()?.ip()));
@@ -60,7 +60,7 @@ mod tests {
         let client = |peer: &str, lines: &[&'static str]| {
             let mut headers = HeaderMap::new();
             lines.iter().for_each(|line| _ = headers.append(FORWARDED_FOR, line.parse().unwrap()));
-            TrustedProxies::new(&config).client(peer.parse().unwrap(), &headers).to_string()
+            TrustedProxies::new(&config).client_address(peer.parse().unwrap(), &headers).to_string()
         };
         for (peer, lines, expected) in [
             ("127.0.0.1", &["192.0.2.7"][..], "192.0.2.7"),

@@ -10,13 +10,13 @@ use std::str::from_utf8;
 use std::sync::Arc;
 
 /// The builder of the error response for oversized headers.
-pub(super) struct HeaderRefusal {
+pub(super) struct HeaderRejection {
     app: Arc<App>,
     bytes: usize,
     count: usize,
 }
 
-impl HeaderRefusal {
+impl HeaderRejection {
     pub(super) fn new(app: Arc<App>, config: &Http) -> Self {
         Self { app, bytes: config.max_header_bytes, count: config.max_headers }
     }
@@ -25,7 +25,7 @@ impl HeaderRefusal {
     /// format.
     pub(super) fn reply(&self, first: &[u8]) -> Vec<u8> {
         let path = from_utf8(first).ok().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
-        let family = Family::of(path, None, |_| false);
+        let family = Family::detect(path, None, |_| false);
         let id = self.app.ids.next();
         let body = envelope::text(&Error::HeadersTooLarge { bytes: self.bytes, count: self.count }, family, id);
         let length = body.len();
@@ -39,6 +39,6 @@ impl HeaderRefusal {
 
 /// Returns whether a response is the HTTP library's own rejection of oversized headers. All other responses have a
 /// request ID.
-pub(super) fn is_bare_refusal(reply: &[u8]) -> bool {
+pub(super) fn is_bare_rejection(reply: &[u8]) -> bool {
     reply.get(9..13) == Some(b"431 ") && memchr::memmem::find(reply, b"x-request-id").is_none()
 }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// A connection that was used more recently is never evicted, because its next request may already be on the way.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(1);
 /// One eviction closes up to this fraction of all connections, so that a burst of new clients needs few scans.
-const EVICTED_ONE_IN: usize = 64;
+const EVICTION_DIVISOR: usize = 64;
 const BUSY: u64 = u64::MAX;
 
 /// The state of one connection.
@@ -81,7 +81,7 @@ impl Connections {
         let mut idle: Vec<_> =
             idle.filter(|(time, activity)| *time >= EVICTABLE_AFTER && !activity.closing.is_cancelled()).collect();
         idle.sort_unstable_by_key(|(time, _)| std::cmp::Reverse(*time));
-        for (_, activity) in idle.into_iter().take(open.len().div_ceil(EVICTED_ONE_IN)) {
+        for (_, activity) in idle.into_iter().take(open.len().div_ceil(EVICTION_DIVISOR)) {
             activity.closing.cancel();
         }
     }

@@ -3,7 +3,7 @@
 use crate::{credential, inference, response_headers, routes};
 use axum::body::Body;
 use axum::extract::Request;
-use dialects::chat::Service;
+use dialects::chat::RequestedTier;
 use engine::app::App;
 use engine::error::Error;
 use engine::overload::{Class, Stage, Verdict};
@@ -15,15 +15,16 @@ use ledger::model::Priority;
 use store::identity::Caller;
 
 /// The paths of the control plane, which is never throttled.
-const EXEMPT: [&str; 7] = ["/health", "/metrics", "/api/", "/console", "/externalscaler.", "/oauth/", "/.well-known/"];
+const EXEMPT_PATHS: [&str; 7] =
+    ["/health", "/metrics", "/api/", "/console", "/externalscaler.", "/oauth/", "/.well-known/"];
 
 /// Parts of the paths that accept a POST without calling a model. Usage reports do not count these requests.
 const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/input_tokens", ":countTokens"];
 
 /// Starts a request now, or returns the stage at which it must [`wait`].
 pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
-    if EXEMPT.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
-        app.overload.note_exempt();
+    if EXEMPT_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
+        app.overload.record_exempt();
         return Ok(());
     }
     app.overload.try_start(body_bytes(request))
@@ -39,10 +40,10 @@ pub(super) async fn wait(
     let body_bytes = body_bytes(&request);
     let (head, body) = request.into_parts();
     // The route reports an invalid key. Here it only means the lowest priority.
-    let caller = credential::of_key(&app.identity, &head.headers, &head.uri, arrival.client).await.ok();
+    let caller = credential::authenticate_key(&app.identity, &head.headers, &head.uri, arrival.client).await.ok();
     let mut request = Request::from_parts(head, body);
     let class = caller.as_ref().map_or(Class::ANONYMOUS, |caller| Class {
-        priority: priority_of(app, caller, &request),
+        priority: request_priority(app, caller, &request),
         key: Some(caller.key_id),
     });
     if app.overload.wait(class, body_bytes, stage).await == Verdict::Start {
@@ -50,7 +51,7 @@ pub(super) async fn wait(
     }
     app.overload.count_shed(class, caller.as_ref().map(|caller| caller.key_name.clone()));
     request.extensions_mut().insert(arrival);
-    let mut context = inference::context(app, &request, routes::family_of(&request));
+    let mut context = inference::new_context(app, &request, routes::detect_family(&request));
     context.caller = caller;
     let finish = if is_model_call(&request) { inference::finish } else { response_headers::finish };
     let mut response = finish(app, &context, Err(Error::Shed));
@@ -63,9 +64,9 @@ fn body_bytes(request: &Request) -> u64 {
 }
 
 /// Returns the priority that the key and the headers give. The body's `service_tier` has not been read yet.
-fn priority_of(app: &App, caller: &Caller, request: &Request) -> Priority {
-    let by_time = app.timed_priorities.of(caller);
-    priority::choose(caller, by_time, request.headers(), Service::Usual, app.priorities)
+fn request_priority(app: &App, caller: &Caller, request: &Request) -> Priority {
+    let by_time = app.timed_priorities.for_caller(caller);
+    priority::choose(caller, by_time, request.headers(), RequestedTier::Usual, app.priorities)
         .unwrap_or(Class::ANONYMOUS.priority)
 }
 

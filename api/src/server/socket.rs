@@ -3,7 +3,7 @@
 //! Without these timeouts, an unread response would keep its permit indefinitely and a silent connection would keep its
 //! slot. The HTTP library's own timer starts only once the version is known.
 
-use super::headers::{HeaderRefusal, is_bare_refusal};
+use super::headers::{HeaderRejection, is_bare_rejection};
 use super::idle::Activity;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -20,7 +20,7 @@ const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The timeouts for a client socket.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct SocketTimeouts {
     /// The timeout for the first bytes, which reveal the HTTP version.
     pub(super) first_bytes: Duration,
     /// The timeout for a write to make progress.
@@ -39,14 +39,14 @@ pub(super) enum Version {
 /// A socket with timeouts on its first bytes and on stalled writes.
 pub(super) struct Socket {
     stream: TcpStream,
-    patience: Patience,
+    patience: SocketTimeouts,
     /// The bytes that were read to detect the version. The range from `given` to `filled` has yet to be replayed.
     first: [u8; PREFACE.len()],
     filled: usize,
     given: usize,
     /// The write timer, which is created when a write blocks and cleared when it proceeds.
     stalled: Option<Pin<Box<Sleep>>>,
-    refusal: Arc<HeaderRefusal>,
+    refusal: Arc<HeaderRejection>,
     /// The replacement for the HTTP library's response, and the number of its bytes that have been written.
     instead: Option<(Vec<u8>, usize)>,
     /// The connection state, which is marked as busy whenever bytes arrive.
@@ -54,7 +54,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream, patience: Patience, refusal: Arc<HeaderRefusal>) -> Self {
+    pub(super) fn new(stream: TcpStream, patience: SocketTimeouts, refusal: Arc<HeaderRejection>) -> Self {
         let first = [0; PREFACE.len()];
         Self { stream, patience, first, filled: 0, given: 0, stalled: None, refusal, instead: None, activity: None }
     }
@@ -79,11 +79,11 @@ impl Socket {
     ///
     /// # Errors
     /// Returns an error if the bytes do not arrive in time or the connection fails.
-    pub(super) async fn version(&mut self) -> io::Result<Version> {
-        tokio::time::timeout(self.patience.first_bytes, self.listen()).await?
+    pub(super) async fn detect_version(&mut self) -> io::Result<Version> {
+        tokio::time::timeout(self.patience.first_bytes, self.read_preface()).await?
     }
 
-    async fn listen(&mut self) -> io::Result<Version> {
+    async fn read_preface(&mut self) -> io::Result<Version> {
         while self.filled < PREFACE.len() {
             let read = self.stream.read(&mut self.first[self.filled..]).await?;
             self.filled += read;
@@ -95,8 +95,8 @@ impl Socket {
     }
 
     /// Writes the replacement for `reply`, if there is one, and reports `reply` as written.
-    fn poll_instead(&mut self, cx: &mut Context<'_>, reply: &[u8]) -> Option<Poll<io::Result<usize>>> {
-        if self.instead.is_none() && is_bare_refusal(reply) {
+    fn poll_write_replacement(&mut self, cx: &mut Context<'_>, reply: &[u8]) -> Option<Poll<io::Result<usize>>> {
+        if self.instead.is_none() && is_bare_rejection(reply) {
             self.instead = Some((self.refusal.reply(&self.first[..self.filled]), 0));
         }
         let (text, written) = self.instead.as_mut()?;
@@ -109,7 +109,7 @@ impl Socket {
         Some(Poll::Ready(Ok(reply.len())))
     }
 
-    fn watch<T>(&mut self, cx: &mut Context<'_>, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check_write_timeout<T>(&mut self, cx: &mut Context<'_>, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
             self.stalled = None;
             return outcome;
@@ -150,9 +150,9 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let instead = self.poll_instead(cx, buf);
+        let instead = self.poll_write_replacement(cx, buf);
         let outcome = instead.unwrap_or_else(|| Pin::new(&mut self.stream).poll_write(cx, buf));
-        self.watch(cx, outcome)
+        self.check_write_timeout(cx, outcome)
     }
 
     fn poll_write_vectored(
@@ -160,9 +160,9 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let instead = if let [reply] = bufs { self.poll_instead(cx, reply) } else { None };
+        let instead = if let [reply] = bufs { self.poll_write_replacement(cx, reply) } else { None };
         let outcome = instead.unwrap_or_else(|| Pin::new(&mut self.stream).poll_write_vectored(cx, bufs));
-        self.watch(cx, outcome)
+        self.check_write_timeout(cx, outcome)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -171,7 +171,7 @@ impl AsyncWrite for Socket {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let outcome = Pin::new(&mut self.stream).poll_flush(cx);
-        self.watch(cx, outcome)
+        self.check_write_timeout(cx, outcome)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

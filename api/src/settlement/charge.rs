@@ -1,36 +1,36 @@
 //! Charges a call that was sent upstream: computes its cost, writes its usage record and settles its reservation.
 
-use super::{Call, CallTerms, EndedBy, Ending, give_back};
+use super::{Call, CallEnding, CallTerms, InterruptSource, settle_after_grace};
 use crate::billing::Biller;
 use crate::counted_spend;
-use dialects::chat::{Basis, BilledAs, HostedCalls, Units, Usage};
-use dialects::endpoints::Told;
-use engine::admission::Admitted;
-use engine::batch_line::Booking;
+use dialects::chat::{BillingTier, HostedCalls, Units, Usage, UsageBasis};
+use dialects::endpoints::ReportedUsage;
+use engine::admission::AdmissionPermit;
+use engine::batch_line::RecordedUsage;
 use engine::marketplace::Deal;
-use engine::metrics::RequestEnd;
+use engine::metrics::RequestOutcome;
 use engine::routing::Target;
-use gateway_config::prices::{Charge, Terms};
+use gateway_config::prices::{BillingTerms, Charge};
 use ledger::model::Spend;
 use std::time::Duration;
-use store::usage::decisions::{Called, Decision, End};
-use store::usage::{Billed, Incomplete, Intent, Open, Settled, Status};
+use store::usage::decisions::{AttemptEnd, CallDetails, Decision};
+use store::usage::{BillingDetails, IncompleteReason, Intent, OpenAttempt, SettledAttempt, Status};
 
 impl Call {
     /// Charges the call and notifies its observers.
     pub(super) fn settle(
         &self,
-        mut open: Open,
-        admitted: Option<Admitted>,
-        (ending, target): (&Ending, &Target),
+        mut open: OpenAttempt,
+        admitted: Option<AdmissionPermit>,
+        (ending, target): (&CallEnding, &Target),
         decision: Option<Box<Decision>>,
     ) {
         let terms = &self.terms;
         let (status, http_status, usage) = self.final_usage(ending);
         // A response from the cache uses no model's tokens.
         let charged = if usage.repeated_at_percent.is_some() { 0 } else { usage.total() };
-        let is_known = usage.basis != Basis::Implausible && !matches!(ending, Ending::Unknown { .. });
-        let is_answer = is_known && matches!(ending, Ending::Answered { http_status: 200..=299, .. });
+        let is_known = usage.basis != UsageBasis::Implausible && !matches!(ending, CallEnding::Unknown { .. });
+        let is_answer = is_known && matches!(ending, CallEnding::Answered { http_status: 200..=299, .. });
         let (charge, billed) = self.bill(&usage, target);
         let mut used = Spend { tokens: charged, cost_nano_usd: charge.nano_usd, ..Spend::default() };
         // A session budget must never be exceeded, so an unknown outcome costs the worst case.
@@ -38,21 +38,21 @@ impl Call {
             used.cost_nano_usd = worst;
         }
         if let Some(percent) = terms.cached_percent {
-            used = counted_spend::used(&usage, used, percent);
+            used = counted_spend::actual_spend(&usage, used, percent);
         }
         if let Some(learns) = terms.learns.as_ref().filter(|_| is_answer) {
-            learns.note(&usage, used, terms.prompt_tokens);
+            learns.record(&usage, used, terms.prompt_tokens);
         }
         if let Some(cell) = terms.used.as_ref().filter(|_| is_answer) {
             cell.get_or_init(|| (usage.clone(), terms.cache_write_percent));
         }
-        let settled = Settled {
+        let settled = SettledAttempt {
             status,
             prompt_tokens: usage.prompt,
             completion_tokens: usage.completion,
             charged_tokens: charged,
             cost_nano_usd: used.cost_nano_usd,
-            incomplete: incomplete(ending, &usage, charge.is_unpriced),
+            incomplete: incomplete_reason(ending, &usage, charge.is_unpriced),
             http_status,
             streamed: terms.streamed,
             latency_us: base::clock::boot_us().saturating_sub(self.started_us),
@@ -66,29 +66,29 @@ impl Call {
         if let Some(deal) = terms.deal.as_ref().filter(|_| is_dealt) {
             deal.end(usage.prompt, usage.completion, status == Status::Cut);
         }
-        self.metrics.upstream_took(&open.intent().target, settled.latency_us);
+        self.metrics.record_upstream_time(&open.intent().target, settled.latency_us);
         let call = open.intent().call;
         if let Some(mut decision) = decision {
-            decision.facts.end = called(&settled, used, open.intent());
-            open.decided(decision);
+            decision.facts.end = decision_outcome(&settled, used, open.intent());
+            open.set_decision(decision);
         }
         if let Err(cause) = open.settle(&settled) {
             tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged its full \
                 reservation");
         }
         if let Some(admitted) = admitted {
-            give_back(admitted, used, self.release_delay(ending));
+            settle_after_grace(admitted, used, self.release_delay(ending));
         }
         self.record_metrics(&usage, status, http_status);
     }
 
     /// Returns the cost of the usage, and the billing details in a form that every node of the cluster can read.
-    fn bill(&self, usage: &Usage, target: &Target) -> (Charge, Option<Billed>) {
+    fn bill(&self, usage: &Usage, target: &Target) -> (Charge, Option<BillingDetails>) {
         let terms = &self.terms;
         let CallTerms { cache_write_percent, kind, is_conservative, .. } = **terms;
         let biller = Biller {
             price: &terms.price,
-            terms: Terms { cache_write_percent, kind, is_conservative },
+            terms: BillingTerms { cache_write_percent, kind, is_conservative },
             prices: &*self.prices,
             target,
             tools: terms.tools.as_deref(),
@@ -100,9 +100,9 @@ impl Call {
     }
 
     /// Reports the call's usage and cost to its batch, if it has one.
-    fn report_to_batch(&self, usage: &Usage, settled: &Settled) {
+    fn report_to_batch(&self, usage: &Usage, settled: &SettledAttempt) {
         let Some(line) = &self.terms.batch else { return };
-        line.booked(&Booking {
+        line.on_usage_recorded(&RecordedUsage {
             usage,
             cost_nano_usd: settled.cost_nano_usd,
             price: &self.terms.price,
@@ -113,11 +113,11 @@ impl Call {
 
     /// Returns how long the reservation outlives the call. An upstream keeps working until it notices that the gateway
     /// has disconnected, so releasing the capacity immediately could exceed its concurrency limit.
-    fn release_delay(&self, ending: &Ending) -> Duration {
+    fn release_delay(&self, ending: &CallEnding) -> Duration {
         let has_stopped = match ending {
-            Ending::Answered { .. } => true,
-            Ending::Unread => !self.terms.deal.as_ref().is_some_and(Deal::was_taken_back),
-            Ending::Cut { by, .. } | Ending::Unknown { by } => *by == EndedBy::Upstream,
+            CallEnding::Answered { .. } => true,
+            CallEnding::Unread => !self.terms.deal.as_ref().is_some_and(Deal::was_preempted),
+            CallEnding::Cut { by, .. } | CallEnding::Unknown { by } => *by == InterruptSource::Upstream,
         };
         if has_stopped { Duration::ZERO } else { self.cancel_grace }
     }
@@ -125,35 +125,37 @@ impl Call {
     /// Counts the call's tokens, and the request's outcome if no further call follows.
     fn record_metrics(&self, usage: &Usage, status: Status, http_status: u16) {
         if usage.repeated_at_percent.is_none() {
-            self.metrics.settled(usage.prompt, usage.completion, self.reserved);
+            self.metrics.record_settlement(usage.prompt, usage.completion, self.reserved);
         }
         if self.is_last {
-            self.metrics.ended(match status {
-                Status::Ok if (200..300).contains(&http_status) => RequestEnd::Ok,
-                Status::Ok => RequestEnd::Refused,
-                Status::Cut | Status::Lost => RequestEnd::Cut,
+            self.metrics.record_outcome(match status {
+                Status::Ok if (200..300).contains(&http_status) => RequestOutcome::Ok,
+                Status::Ok => RequestOutcome::Refused,
+                Status::Cut | Status::Lost => RequestOutcome::Cut,
             });
         }
     }
 
     /// Returns the status, the HTTP status and the usage that a call is charged for.
-    fn final_usage(&self, ending: &Ending) -> (Status, u16, Usage) {
+    fn final_usage(&self, ending: &CallEnding) -> (Status, u16, Usage) {
         let terms = &self.terms;
         let (status, http_status, mut usage) = match ending {
-            Ending::Answered { http_status, usage } => (Status::Ok, *http_status, usage.clone()),
-            Ending::Cut { http_status, usage, .. } => (Status::Cut, *http_status, usage.clone()),
-            Ending::Unread => (Status::Cut, 0, Usage::default()),
-            Ending::Unknown { .. } if terms.measure.is_some() => (Status::Cut, 0, self.told(&Told::default())),
-            Ending::Unknown { .. } => (Status::Cut, 0, Usage::at_most(terms.prompt_tokens, self.reserved)),
+            CallEnding::Answered { http_status, usage } => (Status::Ok, *http_status, usage.clone()),
+            CallEnding::Cut { http_status, usage, .. } => (Status::Cut, *http_status, usage.clone()),
+            CallEnding::Unread => (Status::Cut, 0, Usage::default()),
+            CallEnding::Unknown { .. } if terms.measure.is_some() => {
+                (Status::Cut, 0, self.endpoint_usage(&ReportedUsage::default()))
+            }
+            CallEnding::Unknown { .. } => (Status::Cut, 0, Usage::worst_case(terms.prompt_tokens, self.reserved)),
         };
-        if terms.is_of_service() {
-            usage.billed_as = BilledAs::Batch;
+        if terms.uses_batch_service() {
+            usage.billed_as = BillingTier::Batch;
         }
         usage.in_region |= terms.in_region && usage.total() > 0;
         if let Some(tools) = terms.tools.as_ref().filter(|_| terms.deal.is_none()) {
             match ending {
-                Ending::Unknown { .. } if terms.is_conservative => tools.assume_one_call(&mut usage),
-                Ending::Cut { .. } if terms.is_conservative && terms.streamed && usage.completion > 0 => {
+                CallEnding::Unknown { .. } if terms.is_conservative => tools.assume_one_call(&mut usage),
+                CallEnding::Cut { .. } if terms.is_conservative && terms.streamed && usage.completion > 0 => {
                     tools.assume_unannounced_searches(&mut usage)
                 }
                 _ => {}
@@ -165,19 +167,19 @@ impl Call {
 }
 
 /// Returns the reason why a call's cost can differ from the provider's bill.
-fn incomplete(ending: &Ending, usage: &Usage, is_unpriced: bool) -> Option<Incomplete> {
-    let is_reported = matches!(ending, Ending::Answered { .. }) && usage.basis == Basis::Reported;
+fn incomplete_reason(ending: &CallEnding, usage: &Usage, is_unpriced: bool) -> Option<IncompleteReason> {
+    let is_reported = matches!(ending, CallEnding::Answered { .. }) && usage.basis == UsageBasis::Reported;
     match usage.basis {
         _ if usage.total() == 0 && usage.hosted == HostedCalls::default() && usage.units == Units::default() => None,
-        Basis::Implausible => Some(Incomplete::Implausible),
-        _ if is_unpriced || usage.is_incomplete => Some(Incomplete::Unpriced),
-        _ => (!is_reported).then_some(Incomplete::Estimated),
+        UsageBasis::Implausible => Some(IncompleteReason::Implausible),
+        _ if is_unpriced || usage.is_incomplete => Some(IncompleteReason::Unpriced),
+        _ => (!is_reported).then_some(IncompleteReason::Estimated),
     }
 }
 
 /// Returns the call's outcome for its decision record.
-fn called(settled: &Settled, used: Spend, intent: &Intent) -> End {
-    End::Called(Called {
+fn decision_outcome(settled: &SettledAttempt, used: Spend, intent: &Intent) -> AttemptEnd {
+    AttemptEnd::Called(CallDetails {
         http_status: settled.http_status,
         is_cut: settled.status != Status::Ok,
         prompt_tokens: settled.prompt_tokens,

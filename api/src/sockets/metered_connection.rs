@@ -1,7 +1,7 @@
 //! The connection beneath a client's WebSocket. It counts the bytes of each incoming message against the API key's
 //! memory budget.
 
-use engine::body::ArrivingMemory;
+use engine::body::BufferReservation;
 use engine::error::Error;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -10,14 +10,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-pub(super) struct Counted {
+pub(super) struct MeteredConnection {
     pub(super) io: TokioIo<Upgraded>,
-    pub(super) memory: ArrivingMemory,
+    pub(super) memory: BufferReservation,
     /// The reason why reading failed, if the memory budget was exhausted.
     pub(super) refused: Option<Error>,
 }
 
-impl AsyncRead for Counted {
+impl AsyncRead for MeteredConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, into))?;
@@ -26,7 +26,7 @@ impl AsyncRead for Counted {
     }
 }
 
-impl AsyncWrite for Counted {
+impl AsyncWrite for MeteredConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }

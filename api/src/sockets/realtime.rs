@@ -12,9 +12,9 @@ mod running_response;
 mod settings;
 mod transcripts;
 
-use super::{Asker, ClientSocket, Handshake, Heard};
-use crate::relay::{HeldCall, Line};
-use crate::settlement::{EndedBy, Ending};
+use super::{ClientSocket, Handshake, SocketContext, SocketEvent};
+use crate::relay::{HeldCall, RealtimeRoute};
+use crate::settlement::{CallEnding, InterruptSource};
 use crate::{inference, response_headers};
 use axum::body::Body;
 use dialects::chat::Usage;
@@ -28,7 +28,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{SinkExt, StreamExt};
 use http::{Request, Response};
-use running_response::Running;
+use running_response::RunningResponse;
 use serde_json::{Value, json};
 use settings::Settings;
 use std::collections::{HashMap, VecDeque};
@@ -41,26 +41,26 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use transcripts::Transcripts;
 
 /// The maximum time that a provider can take to start the session.
-const BEGUN_WITHIN: Duration = Duration::from_secs(10);
+const SESSION_START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that a provider can take to report the usage of canceled responses, or to close. Each is one round trip on the open
 /// connection, at most 400 ms at the largest supported distance.
-const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Opens a realtime session. If the request is rejected, the handshake fails with the rejection's status.
 pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body> {
-    let context = inference::context(&app, &request, Family::Openai);
+    let context = inference::new_context(&app, &request, Family::Openai);
     let query = request.uri().query().unwrap_or_default();
     let model = base::query::get_with_literal_plus(query, "model").unwrap_or_default();
-    let handshake = match Handshake::of(app.clone(), request) {
+    let handshake = match Handshake::from_request(app.clone(), request) {
         Ok(handshake) => handshake,
         Err(error) => return response_headers::finish(&app, &context, Err(error)),
     };
     let request = handshake.asker.request(json!({ "model": model }).to_string().into());
-    let mut opened = handshake.asker.ask(Route::of_kind(&REALTIME), request).await;
+    let mut opened = handshake.asker.run_pipeline(Route::from_kind(&REALTIME), request).await;
     let Some(HeldCall { call, on, screening, socket: Some(provider), .. }) = HeldCall::take(&mut opened) else {
         return opened;
     };
-    call.end(Ending::Answered { http_status: 200, usage: Usage::default() });
+    call.end(CallEnding::Answered { http_status: 200, usage: Usage::default() });
     if screening.as_ref().is_some_and(|rules| rules.outside.is_some()) {
         return response_headers::finish(&app, &context, Err(Error::NotScreened));
     }
@@ -71,7 +71,7 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
 
 /// The reason why a session ends.
 #[derive(Debug)]
-enum End {
+enum CloseReason {
     ClientLeft,
     ProviderLeft,
     /// A request was rejected, and the client has received the error.
@@ -84,10 +84,10 @@ enum End {
 type Admission = BoxFuture<'static, (Value, Response<Body>)>;
 
 struct Conversation {
-    asker: Asker,
+    asker: SocketContext,
     client: ClientSocket,
     provider: ProviderSocket,
-    line: Line,
+    line: RealtimeRoute,
     settings: Settings,
     transcripts: Transcripts,
     /// Whether the provider has created the session. `awaits_update` is set until it acknowledges the gateway's own
@@ -97,8 +97,8 @@ struct Conversation {
     /// The responses that are waiting for capacity. They move to `asked`, by event ID, once they are sent, and to
     /// `running`, by response ID, once they start.
     admitting: FuturesOrdered<Admission>,
-    asked: VecDeque<(Value, Running)>,
-    running: HashMap<String, Running>,
+    asked: VecDeque<(Value, RunningResponse)>,
+    running: HashMap<String, RunningResponse>,
     /// The running transcriptions by item ID.
     transcribing: HashMap<String, HeldCall>,
     /// The conversation's tokens as last reported by the provider. `new_tokens` counts the tokens added since.
@@ -116,7 +116,13 @@ struct Conversation {
 }
 
 impl Conversation {
-    fn new(asker: Asker, client: ClientSocket, provider: ProviderSocket, line: Line, transcripts: Transcripts) -> Self {
+    fn new(
+        asker: SocketContext,
+        client: ClientSocket,
+        provider: ProviderSocket,
+        line: RealtimeRoute,
+        transcripts: Transcripts,
+    ) -> Self {
         Self {
             asker,
             client,
@@ -146,47 +152,47 @@ impl Conversation {
                 break end;
             }
         };
-        if matches!(end, End::ProviderLeft) {
-            self.refuse(&Error::UpstreamCut, &Value::Null).await;
+        if matches!(end, CloseReason::ProviderLeft) {
+            self.reject(&Error::UpstreamCut, &Value::Null).await;
         }
         self.settle(&end).await;
-        let _ = tokio::time::timeout(SETTLED_WITHIN, self.provider.close(None)).await;
+        let _ = tokio::time::timeout(SETTLE_TIMEOUT, self.provider.close(None)).await;
         let (code, reason) = match end {
-            End::ClientLeft => (CloseCode::Normal, ""),
-            End::ProviderLeft => (CloseCode::Error, "The provider closed the session."),
-            End::Refused => (CloseCode::Policy, "Request rejected. See the last error event for details."),
-            End::Due => (CloseCode::Restart, "Open a new connection to continue."),
+            CloseReason::ClientLeft => (CloseCode::Normal, ""),
+            CloseReason::ProviderLeft => (CloseCode::Error, "The provider closed the session."),
+            CloseReason::Refused => (CloseCode::Policy, "Request rejected. See the last error event for details."),
+            CloseReason::Due => (CloseCode::Restart, "Open a new connection to continue."),
         };
         self.client.close(code, reason).await;
     }
 
-    fn is_between_answers(&self) -> bool {
+    fn is_between_responses(&self) -> bool {
         self.admitting.is_empty() && self.asked.is_empty() && self.running.is_empty()
     }
 
-    async fn step(&mut self) -> Result<(), End> {
-        if self.is_between_answers() && self.is_spent {
-            return Err(End::Refused);
+    async fn step(&mut self) -> Result<(), CloseReason> {
+        if self.is_between_responses() && self.is_spent {
+            return Err(CloseReason::Refused);
         }
-        if self.is_between_answers() && self.client.is_due() {
-            self.refuse(&Error::SocketEnds, &Value::Null).await;
-            return Err(End::Due);
+        if self.is_between_responses() && self.client.should_close() {
+            self.reject(&Error::SocketEnds, &Value::Null).await;
+            return Err(CloseReason::Due);
         }
         // Preserve event order by not reading from the client while its response request awaits admission.
         let listens = self.has_begun && self.admitting.is_empty();
         tokio::select! {
-            Some((event, reply)) = self.admitting.next() => self.admitted(event, reply).await,
-            message = self.provider.next() => self.of_provider(message.and_then(Result::ok)).await,
+            Some((event, reply)) = self.admitting.next() => self.on_admitted(event, reply).await,
+            message = self.provider.next() => self.on_provider_event(message.and_then(Result::ok)).await,
             heard = self.client.next(listens) => match heard {
-                Heard::Text(event) => self.of_client(event).await,
-                Heard::Look => self.look().await,
-                Heard::TooLarge(error) => self.end_with(&error).await,
-                Heard::Gone => Err(End::ClientLeft),
+                SocketEvent::Text(event) => self.on_client_event(event).await,
+                SocketEvent::Look => self.run_periodic_checks().await,
+                SocketEvent::TooLarge(error) => self.end_with(&error).await,
+                SocketEvent::Gone => Err(CloseReason::ClientLeft),
             },
         }
     }
 
-    async fn look(&mut self) -> Result<(), End> {
+    async fn run_periodic_checks(&mut self) -> Result<(), CloseReason> {
         if let Err(error) = self.refresh_policy().await {
             return self.end_with(&error).await;
         }
@@ -194,56 +200,57 @@ impl Conversation {
         self.transcribing.retain(|_, held| held.deadline > now);
         let mut answers = self.asked.iter().map(|(_, answer)| answer).chain(self.running.values());
         if answers.any(|answer| answer.deadline <= now)
-            || !self.has_begun && self.client.opened.elapsed() > BEGUN_WITHIN
+            || !self.has_begun && self.client.opened.elapsed() > SESSION_START_TIMEOUT
         {
             return self.end_with(&Error::UpstreamTimeout).await;
         }
-        if self.client.keep_open().await { Ok(()) } else { Err(End::ClientLeft) }
+        if self.client.ping_if_idle().await { Ok(()) } else { Err(CloseReason::ClientLeft) }
     }
 
     /// Cancels the running responses and waits for the provider to report their usage. Unreported usage is charged as
     /// counted by the gateway.
-    async fn settle(&mut self, end: &End) {
+    async fn settle(&mut self, end: &CloseReason) {
         (self.is_ending, self.admitting) = (true, FuturesOrdered::new());
         let heard_out = async {
             for id in self.running.keys().cloned().collect::<Vec<_>>() {
                 self.cancel(&id).await?;
             }
-            while !self.is_between_answers() || !self.transcribing.is_empty() {
+            while !self.is_between_responses() || !self.transcribing.is_empty() {
                 let message = self.provider.next().await.and_then(Result::ok);
-                self.of_provider(message).await?;
+                self.on_provider_event(message).await?;
             }
-            Ok::<(), End>(())
+            Ok::<(), CloseReason>(())
         };
-        let _ = tokio::time::timeout(SETTLED_WITHIN, heard_out).await;
-        let by = if matches!(end, End::ProviderLeft) { EndedBy::Upstream } else { EndedBy::Client };
+        let _ = tokio::time::timeout(SETTLE_TIMEOUT, heard_out).await;
+        let by =
+            if matches!(end, CloseReason::ProviderLeft) { InterruptSource::Upstream } else { InterruptSource::Client };
         let answers =
             self.asked.drain(..).map(|(_, answer)| answer).chain(self.running.drain().map(|(_, answer)| answer));
-        answers.for_each(|answer| answer.cut(by));
+        answers.for_each(|answer| answer.interrupt(by));
         self.transcribing.clear();
     }
 
-    async fn cancel(&mut self, response: &str) -> Result<(), End> {
-        self.tell_provider(json!({ "type": "response.cancel", "response_id": response }).to_string()).await
+    async fn cancel(&mut self, response: &str) -> Result<(), CloseReason> {
+        self.send_to_provider(json!({ "type": "response.cancel", "response_id": response }).to_string()).await
     }
 
-    async fn tell_provider(&mut self, event: String) -> Result<(), End> {
+    async fn send_to_provider(&mut self, event: String) -> Result<(), CloseReason> {
         let sent = tokio::time::timeout(self.asker.app.client.idle_max, self.provider.send(Message::text(event))).await;
-        if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(End::ProviderLeft) }
+        if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(CloseReason::ProviderLeft) }
     }
 
-    async fn tell_client(&mut self, event: String) -> Result<(), End> {
-        if self.is_ending || self.client.send(event).await { Ok(()) } else { Err(End::ClientLeft) }
+    async fn send_to_client(&mut self, event: String) -> Result<(), CloseReason> {
+        if self.is_ending || self.client.send(event).await { Ok(()) } else { Err(CloseReason::ClientLeft) }
     }
 
     /// Sends the client an error about its event with the ID `about`.
-    async fn refuse(&mut self, error: &Error, about: &Value) {
+    async fn reject(&mut self, error: &Error, about: &Value) {
         let reply = envelope::respond(error, Family::Openai, self.asker.app.ids.next());
-        self.pass_refusal(reply, about).await;
+        self.forward_rejection(reply, about).await;
     }
 
     /// Sends the client a rejection from the pipeline. Returns whether later responses would also be rejected.
-    async fn pass_refusal(&mut self, reply: Response<Body>, about: &Value) -> bool {
+    async fn forward_rejection(&mut self, reply: Response<Body>, about: &Value) -> bool {
         let mut event = envelope::as_socket_event(reply).await;
         event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
         event["error"]["event_id"] = about.clone();
@@ -251,12 +258,12 @@ impl Conversation {
             || event["error"]["type"] == "insufficient_quota"
             || event["error"]["code"] == "model_without_price";
         // The next step detects a disconnected client.
-        let _ = self.tell_client(event.to_string()).await;
+        let _ = self.send_to_client(event.to_string()).await;
         is_final
     }
 
-    async fn end_with(&mut self, error: &Error) -> Result<(), End> {
-        self.refuse(error, &Value::Null).await;
-        Err(End::Refused)
+    async fn end_with(&mut self, error: &Error) -> Result<(), CloseReason> {
+        self.reject(error, &Value::Null).await;
+        Err(CloseReason::Refused)
     }
 }

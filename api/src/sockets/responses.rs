@@ -3,19 +3,19 @@
 //! Each `response.create` is handled like an HTTP request, so every provider can serve it. The connection remembers the
 //! last response of each lane, so the next request can continue from it even if nothing is stored.
 
-use super::{Asker, ClientSocket, Events, Handshake, Heard};
+use super::{ClientSocket, Handshake, SocketContext, SocketEvent, SseDataParser};
 use crate::inference::CountedBody;
 use crate::{inference, pipeline, response_headers};
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::responses::socket::{self, Create, Meaning};
+use dialects::responses::socket::{self, CreateEvent, EventEffect};
 use dialects::shape::Input;
 use dialects::{Family, Route, Wire};
 use engine::app::App;
 use engine::body::reserve_for_parsing;
 use engine::envelope;
 use engine::error::Error;
-use engine::off_reactor::pass_off_reactor;
+use engine::off_reactor::scan_off_reactor;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use std::collections::{HashSet, VecDeque};
@@ -38,18 +38,18 @@ type Lane = Option<String>;
 
 /// Authenticates the client and accepts its WebSocket handshake.
 pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body> {
-    let mut context = inference::context(&app, &request, Family::Openai);
+    let mut context = inference::new_context(&app, &request, Family::Openai);
     let opened = async {
-        let mut handshake = Handshake::of(app.clone(), request)?;
-        context.caller = Some(handshake.asker.caller(RouteGroup::Chat).await?);
-        without_beta(Arc::make_mut(&mut handshake.asker.headers));
+        let mut handshake = Handshake::from_request(app.clone(), request)?;
+        context.caller = Some(handshake.asker.authenticate(RouteGroup::Chat).await?);
+        remove_beta_header(Arc::make_mut(&mut handshake.asker.headers));
         Ok(handshake.accept(RouteGroup::Chat, HeaderMap::new(), serve))
     };
     let outcome = opened.await;
     response_headers::finish(&app, &context, outcome)
 }
 
-fn without_beta(headers: &mut HeaderMap) {
+fn remove_beta_header(headers: &mut HeaderMap) {
     let said =
         headers.get_all("openai-beta").iter().filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
     let others = said.map(str::trim).filter(|beta| !beta.starts_with(BETA)).collect::<Vec<_>>().join(",");
@@ -60,7 +60,7 @@ fn without_beta(headers: &mut HeaderMap) {
 }
 
 /// The last response of a lane.
-struct Remembered {
+struct LastResponse {
     lane: Lane,
     id: String,
     /// All conversation items after the stored response `kept`, as a JSON array.
@@ -69,65 +69,65 @@ struct Remembered {
 }
 
 /// A message from a running response to its connection.
-enum Said {
+enum LaneMessage {
     Event(String),
-    Over(Lane, Option<Remembered>),
+    Over(Lane, Option<LastResponse>),
 }
 
 struct Connection {
-    asker: Asker,
+    asker: SocketContext,
     /// The tasks of the running responses. Dropping them ends their calls.
     answers: JoinSet<()>,
     running: HashSet<Lane>,
     /// The queued requests, each with a body that counts against the API key's memory budget.
-    waiting: VecDeque<(Create, Bytes)>,
-    remembered: VecDeque<Remembered>,
-    says: mpsc::Sender<Said>,
+    waiting: VecDeque<(CreateEvent, Bytes)>,
+    remembered: VecDeque<LastResponse>,
+    says: mpsc::Sender<LaneMessage>,
     key_id: [u8; 16],
 }
 
-async fn serve(asker: Asker, mut client: ClientSocket) {
+async fn serve(asker: SocketContext, mut client: ClientSocket) {
     let (says, mut said) = mpsc::channel(16);
     let key_id = client.key_id;
     let (answers, running, waiting, remembered) = Default::default();
     let mut connection = Connection { asker, answers, running, waiting, remembered, says, key_id };
     let stopping = client.stopping.clone();
     let (code, reason) = loop {
-        if !client.is_due() {
-            connection.begin_waiting();
+        if !client.should_close() {
+            connection.start_queued();
         } else if connection.running.is_empty() {
             // Clients recognize this error code and retry on a new connection.
             for (create, _) in std::mem::take(&mut connection.waiting) {
-                client.send(connection.refusal(&Error::SocketEnds, create.lane.as_deref())).await;
+                client.send(connection.rejection_event(&Error::SocketEnds, create.lane.as_deref())).await;
             }
             break (CloseCode::Restart, "Open a new connection to continue.");
         }
         let is_there = tokio::select! {
             () = stopping.cancelled(), if !stopping.is_cancelled() => true,
             Some(said) = said.recv() => match said {
-                Said::Event(event) => client.send(event).await,
-                Said::Over(lane, remembered) => {
+                LaneMessage::Event(event) => client.send(event).await,
+                LaneMessage::Over(lane, remembered) => {
                     connection.end(&lane, remembered);
                     true
                 }
             },
             heard = client.next(connection.waiting.len() < WAITING_MAX) => match heard {
-                Heard::Text(event) => match connection.take(event).await {
+                SocketEvent::Text(event) => match connection.on_client_event(event).await {
                     Ok(()) => true,
-                    Err((error, lane)) => client.send(connection.refusal(&error, lane.as_deref())).await,
+                    Err((error, lane)) => client.send(connection.rejection_event(&error, lane.as_deref())).await,
                 },
-                Heard::Look => match connection.asker.has_ended(RouteGroup::Chat).await {
+                SocketEvent::Look => match connection.asker.invalid_key_error(RouteGroup::Chat).await {
                     Some(error) => {
-                        client.send(connection.refusal(&error, None)).await;
+                        client.send(connection.rejection_event(&error, None)).await;
                         break (CloseCode::Policy, "The API key is no longer valid.");
                     }
-                    None => client.keep_open().await,
+                    None => client.ping_if_idle().await,
                 },
-                Heard::TooLarge(error) => {
-                    client.send(connection.refusal(&error, None)).await;
+                SocketEvent::TooLarge(error) => {
+                    client.send(connection.rejection_event(&error, None)).await;
                     break (CloseCode::Size, "The event is too large.");
                 }
-                Heard::Gone => false,
+                SocketEvent::Gone => false,
             },
         };
         if !is_there {
@@ -139,21 +139,21 @@ async fn serve(asker: Asker, mut client: ClientSocket) {
 }
 
 impl Connection {
-    async fn take(&mut self, event: Bytes) -> Result<(), (Error, Lane)> {
+    async fn on_client_event(&mut self, event: Bytes) -> Result<(), (Error, Lane)> {
         let memory = &self.asker.app.bodies.memory;
         let read = async {
             let _parsing = reserve_for_parsing(memory, self.key_id, Input::Conversation, &event).await?;
-            Ok(pass_off_reactor(&event, Create::read).await??)
+            Ok(scan_off_reactor(&event, CreateEvent::read).await??)
         };
         let mut create = read.await.map_err(|error: Error| (error, None))?;
-        let body = memory.own(self.key_id, std::mem::take(&mut create.body).into());
+        let body = memory.track_body(self.key_id, std::mem::take(&mut create.body).into());
         let body = body.map_err(|error| (error, create.lane.clone()))?;
         self.waiting.push_back((create, body));
         Ok(())
     }
 
     /// Starts the queued requests whose lanes are free, in order.
-    fn begin_waiting(&mut self) {
+    fn start_queued(&mut self) {
         while self.running.len() < RUNNING_MAX
             && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.lane))
             && let Some((create, body)) = self.waiting.remove(at)
@@ -161,7 +161,7 @@ impl Connection {
             let before = self.remembered.iter().find(|known| Some(&known.id) == create.previous.as_ref());
             let before = before.map(|known| (known.items.clone(), known.kept.clone()));
             self.running.insert(create.lane.clone());
-            let answer = Answer {
+            let answer = ResponseTask {
                 asker: self.asker.clone(),
                 says: self.says.clone(),
                 lane: create.lane.clone(),
@@ -171,7 +171,7 @@ impl Connection {
         }
     }
 
-    fn end(&mut self, lane: &Lane, remembered: Option<Remembered>) {
+    fn end(&mut self, lane: &Lane, remembered: Option<LastResponse>) {
         self.running.remove(lane);
         while self.answers.try_join_next().is_some() {}
         if let Some(remembered) = remembered {
@@ -181,42 +181,42 @@ impl Connection {
         }
     }
 
-    fn refusal(&self, error: &Error, lane: Option<&str>) -> String {
-        socket::in_lane(envelope::socket_event(error, self.asker.app.ids.next()), lane)
+    fn rejection_event(&self, error: &Error, lane: Option<&str>) -> String {
+        socket::with_stream_id(envelope::socket_event(error, self.asker.app.ids.next()), lane)
     }
 }
 
 /// A response in progress.
-struct Answer {
-    asker: Asker,
-    says: mpsc::Sender<Said>,
+struct ResponseTask {
+    asker: SocketContext,
+    says: mpsc::Sender<LaneMessage>,
     lane: Lane,
     key_id: [u8; 16],
 }
 
-impl Answer {
-    async fn run(self, create: Create, body: Bytes, before: Option<(Bytes, Option<String>)>) {
+impl ResponseTask {
+    async fn run(self, create: CreateEvent, body: Bytes, before: Option<(Bytes, Option<String>)>) {
         let remembered = match self.respond(create, body, before).await {
             Ok(remembered) => remembered,
             Err(error) => {
-                self.say(envelope::socket_event(&error, self.asker.app.ids.next())).await;
+                self.send_event(envelope::socket_event(&error, self.asker.app.ids.next())).await;
                 None
             }
         };
-        let _ = self.says.send(Said::Over(self.lane.clone(), remembered)).await;
+        let _ = self.says.send(LaneMessage::Over(self.lane.clone(), remembered)).await;
     }
 
     async fn respond(
         &self,
-        mut create: Create,
+        mut create: CreateEvent,
         mut body: Bytes,
         before: Option<(Bytes, Option<String>)>,
-    ) -> Result<Option<Remembered>, Error> {
+    ) -> Result<Option<LastResponse>, Error> {
         let app = &self.asker.app;
         if let Some((items, kept)) = before {
             let go_on = move |body: &[u8]| {
                 create.body = String::from_utf8_lossy(body).into_owned();
-                create.go_on_from(&items, kept).map(|()| create)
+                create.prepend_history(&items, kept).map(|()| create)
             };
             create = engine::off_reactor::off_reactor(&body, go_on).await??;
             drop(body);
@@ -224,7 +224,7 @@ impl Answer {
             if whole.len() > app.bodies.bytes_max {
                 return Err(Error::BodyTooLarge { limit: app.bodies.bytes_max });
             }
-            body = app.bodies.memory.own(self.key_id, whole.into())?;
+            body = app.bodies.memory.track_body(self.key_id, whole.into())?;
             // A warm-up does not enter the pipeline, which checks all other requests.
             if !create.generates {
                 reserve_for_parsing(&app.bodies.memory, self.key_id, Input::Conversation, &body).await?;
@@ -234,7 +234,7 @@ impl Answer {
             true => {
                 let mut request = self.asker.request(Bytes::new());
                 request.extensions_mut().insert(CountedBody(body.clone()));
-                self.relay(self.asker.ask(Route::of(Wire::Responses), request).await).await
+                self.relay(self.asker.run_pipeline(Route::from_wire(Wire::Responses), request).await).await
             }
             false => Some(self.warm_up(&create).await?),
         };
@@ -244,52 +244,52 @@ impl Answer {
         let items = engine::off_reactor::off_reactor(&body, move |body| socket::conversation(body, &output)).await?;
         // If the conversation does not fit, the client is told that the response is unknown and resends everything.
         let items = items.filter(|items| items.len() <= app.bodies.bytes_max);
-        let items = items.and_then(|items| app.bodies.memory.own(self.key_id, items.into()).ok());
-        Ok(items.map(|items| Remembered { lane: self.lane.clone(), id, items, kept: create.previous }))
+        let items = items.and_then(|items| app.bodies.memory.track_body(self.key_id, items.into()).ok());
+        Ok(items.map(|items| LastResponse { lane: self.lane.clone(), id, items, kept: create.previous }))
     }
 
     /// Handles a warm-up request, with which agents send their instructions in advance. No provider is called and
     /// nothing is charged.
-    async fn warm_up(&self, create: &Create) -> Result<(String, Vec<String>), Error> {
-        let caller = self.asker.caller(RouteGroup::Chat).await?;
+    async fn warm_up(&self, create: &CreateEvent) -> Result<(String, Vec<String>), Error> {
+        let caller = self.asker.authenticate(RouteGroup::Chat).await?;
         pipeline::find(&self.asker.app, &caller, &create.model)?;
         let id = self.asker.app.ids.next().to_string().replace("req_", "resp_");
-        for event in socket::without_output(&id, &create.model, base::clock::wall_us() / 1_000_000) {
-            self.say(event).await;
+        for event in socket::empty_response_events(&id, &create.model, base::clock::wall_us() / 1_000_000) {
+            self.send_event(event).await;
         }
         Ok((id, Vec::new()))
     }
 
     /// Forwards a response event by event. Returns its ID and output items if it completed.
     async fn relay(&self, reply: Response<Body>) -> Option<(String, Vec<String>)> {
-        if !crate::relay::is_stream_of(reply.headers()) {
-            self.say(envelope::as_socket_event(reply).await.to_string()).await;
+        if !crate::relay::is_event_stream(reply.headers()) {
+            self.send_event(envelope::as_socket_event(reply).await.to_string()).await;
             return None;
         }
         let mut body = reply.into_body();
-        let mut events = Events::new();
+        let mut events = SseDataParser::new();
         let mut items = Vec::new();
         let mut end = None;
         while let Some(Ok(frame)) = body.frame().await {
-            for mut event in events.of(frame.into_data().unwrap_or_default()) {
-                match socket::meaning(&event) {
-                    Meaning::Item(item) => items.push(item),
-                    Meaning::End(id, output) => {
+            for mut event in events.feed(frame.into_data().unwrap_or_default()) {
+                match socket::classify_event(&event) {
+                    EventEffect::Item(item) => items.push(item),
+                    EventEffect::End(id, output) => {
                         end = Some((id, if output.is_empty() { std::mem::take(&mut items) } else { output }));
                     }
                     // An HTTP stream closes after an error. On a socket, Codex keeps waiting unless the error has a
                     // status.
-                    Meaning::Error => event.insert_str(1, "\"status\":502,"),
-                    Meaning::Other => {}
+                    EventEffect::Error => event.insert_str(1, "\"status\":502,"),
+                    EventEffect::Other => {}
                 }
-                self.say(event).await;
+                self.send_event(event).await;
             }
         }
         end
     }
 
-    async fn say(&self, event: String) {
+    async fn send_event(&self, event: String) {
         // If the connection is gone, this task is aborted.
-        let _ = self.says.send(Said::Event(socket::in_lane(event, self.lane.as_deref()))).await;
+        let _ = self.says.send(LaneMessage::Event(socket::with_stream_id(event, self.lane.as_deref()))).await;
     }
 }

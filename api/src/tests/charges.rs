@@ -2,9 +2,9 @@
 
 use super::fixture::Gateway;
 use crate::counted_spend;
-use crate::settlement::{Call, CallTerms, EndedBy, Ending, Learns};
-use dialects::chat::{Basis, BilledAs, HostedCalls, Usage};
-use engine::admission::Ask;
+use crate::settlement::{Call, CallEnding, CallTerms, InterruptSource, UsageLearner};
+use dialects::chat::{BillingTier, HostedCalls, Usage, UsageBasis};
+use engine::admission::AdmissionRequest;
 use gateway_config::prices::Price;
 use ledger::holder::Request;
 use ledger::model::{Epoch, Incarnation, PoolId, Priority, Spend};
@@ -54,13 +54,19 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
         weight: RESERVED,
         replica: None,
     };
-    let ask = Ask { pool: pool.label.clone(), max_wait: Duration::ZERO, waited: Duration::ZERO, request, renews: None };
+    let ask = AdmissionRequest {
+        pool: pool.label.clone(),
+        max_wait: Duration::ZERO,
+        waited: Duration::ZERO,
+        request,
+        renews: None,
+    };
     let admitted = app.admission.admit(ask).await.unwrap();
-    let open = app.journal.intent(intent(number)).unwrap();
+    let open = app.journal.record_intent(intent(number)).unwrap();
     let terms =
         CallTerms { prompt_tokens: 10, used_max: RESERVED, price: price(), cache_write_percent: [100; 2], ..terms };
     let call = Call::new(admitted, open, app, (&pool.targets[0], None), Box::new(terms));
-    assert!(call.gate().pass());
+    assert!(call.gate().try_pass());
     call
 }
 
@@ -68,25 +74,30 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
 async fn a_call_is_charged_its_known_usage_and_its_record_marks_what_is_unknown() {
     let gateway = Gateway::start().await;
     let used = Usage { prompt: 10, completion: 5, ..Usage::default() };
-    let answered = |usage| Ending::Answered { http_status: 200, usage };
-    let unknown = Ending::Unknown { by: EndedBy::Upstream };
-    let implausible = answered(Usage { prompt: u64::MAX, ..used.clone() }.bounded(10, RESERVED));
+    let answered = |usage| CallEnding::Answered { http_status: 200, usage };
+    let unknown = CallEnding::Unknown { by: InterruptSource::Upstream };
+    let implausible = answered(Usage { prompt: u64::MAX, ..used.clone() }.clamp_to_plausible(10, RESERVED));
     let searched = HostedCalls { web_searches: 1, ..HostedCalls::default() };
     let cases = [
         (answered(used.clone()), None, 20_000, None),
         (answered(used.clone()), Some(WORST), 20_000, None),
-        (answered(Usage { basis: Basis::Counted, ..used.clone() }), None, 20_000, Some("estimated")),
+        (answered(Usage { basis: UsageBasis::Counted, ..used.clone() }), None, 20_000, Some("estimated")),
         (answered(Usage { hosted: searched, ..used.clone() }), None, 20_000, Some("unpriced")),
-        (answered(Usage { billed_as: BilledAs::Flex, ..used.clone() }), None, 20_000, Some("unpriced")),
+        (answered(Usage { billed_as: BillingTier::Flex, ..used.clone() }), None, 20_000, Some("unpriced")),
         (answered(Usage { is_incomplete: true, ..used.clone() }), None, 20_000, Some("unpriced")),
         // 10 input tokens, with the rest of the reservation charged as output.
         (implausible.clone(), None, 190_000, Some("implausible")),
         (implausible, Some(WORST), WORST, Some("implausible")),
         (unknown.clone(), None, 190_000, Some("estimated")),
         (unknown, Some(WORST), WORST, Some("estimated")),
-        (Ending::Cut { http_status: 200, usage: used, by: EndedBy::Client }, Some(WORST), 20_000, Some("estimated")),
-        (Ending::Unread, Some(WORST), 0, None),
-        (Ending::Answered { http_status: 429, usage: Usage::default() }, Some(WORST), 0, None),
+        (
+            CallEnding::Cut { http_status: 200, usage: used, by: InterruptSource::Client },
+            Some(WORST),
+            20_000,
+            Some("estimated"),
+        ),
+        (CallEnding::Unread, Some(WORST), 0, None),
+        (CallEnding::Answered { http_status: 429, usage: Usage::default() }, Some(WORST), 0, None),
     ];
     for (number, (ending, worst_nano_usd, ..)) in (0..).zip(cases.clone()) {
         begin(&gateway, number, CallTerms { worst_nano_usd, ..CallTerms::default() }).await.end(ending);
@@ -102,11 +113,14 @@ async fn a_pool_learns_the_ratio_of_limit_usage_to_the_gateways_token_count() {
     let gateway = Gateway::start().await;
     let pool = gateway.app().pools.find("plain").unwrap().pool;
     for number in 0..3 {
-        let learns = Some(Learns { pool: pool.clone(), choices: Some(1) });
+        let learns = Some(UsageLearner { pool: pool.clone(), choices: Some(1) });
         let cached_percent = Some(100);
         let call = begin(&gateway, number, CallTerms { learns, cached_percent, ..CallTerms::default() }).await;
-        call.end(Ending::Answered { http_status: 200, usage: Usage { prompt: 6, completion: 5, ..Usage::default() } });
+        call.end(CallEnding::Answered {
+            http_status: 200,
+            usage: Usage { prompt: 6, completion: 5, ..Usage::default() },
+        });
     }
-    let expected = counted_spend::expected(Spend::tokens(1_100), 1_000, &pool);
-    assert_eq!((expected.tokens, expected.tokens_in_all()), (700, 1_100), "of 10 that we count the provider counts 6");
+    let expected = counted_spend::expected_spend(Spend::tokens(1_100), 1_000, &pool);
+    assert_eq!((expected.tokens, expected.quota_tokens()), (700, 1_100), "of 10 that we count the provider counts 6");
 }

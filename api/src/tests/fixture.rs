@@ -1,7 +1,7 @@
 //! A test gateway on a free port with one API key, in front of an upstream whose behavior is selected by the model
 //! name.
 
-use crate::{Drained, router, serve};
+use crate::{DrainOutcome, router, serve};
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -45,7 +45,7 @@ pub(super) struct Gateway {
     notes: Arc<Notes>,
     app: Arc<App>,
     stop: Option<oneshot::Sender<()>>,
-    running: JoinHandle<Drained>,
+    running: JoinHandle<DrainOutcome>,
     _dir: tempfile::TempDir,
 }
 
@@ -58,18 +58,18 @@ impl Gateway {
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
         let key = identity.create_key(&new_key(), None, &Actor::node()).await.unwrap().1.expose().to_owned();
         let parts = Parts {
-            marketplace: engine::marketplace::Marketplace::off(),
-            prices: Arc::new(store::price_book::PriceBook::configured(config.prices.clone())),
+            marketplace: engine::marketplace::Marketplace::disabled(),
+            prices: Arc::new(store::price_book::PriceBook::from_configured(config.prices.clone())),
             node: NodeId(1),
-            admission: Admission::off(),
+            admission: Admission::disabled(),
             identity,
             journal: Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap(),
-            board: Arc::new(limit_status::Blank),
-            circuits: engine::Circuits::off(),
+            board: Arc::new(limit_status::NoLimits),
+            circuits: engine::Circuits::disabled(),
             uploads: dir.path().to_owned(),
-            answers: engine::Answers::off(),
+            answers: engine::ResponseStoreHandle::disabled(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            doubles: engine::duplicate_instances::Doubles::default(),
+            doubles: engine::duplicate_instances::DuplicateInstances::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();
@@ -152,7 +152,7 @@ impl Gateway {
         drop(self.stop.take());
     }
 
-    pub(super) async fn drained(self) -> Drained {
+    pub(super) async fn drained(self) -> DrainOutcome {
         drop(self.client);
         self.running.await.unwrap()
     }
@@ -234,16 +234,16 @@ enum End {
 }
 
 /// A guard that notifies `closed` when it is dropped.
-struct Held(Arc<Notes>);
+struct CloseGuard(Arc<Notes>);
 
-impl Drop for Held {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         self.0.closed.notify_one();
     }
 }
 
 fn events(events: Vec<&'static str>, end: End, notes: Arc<Notes>) -> Response {
-    let held = Held(notes);
+    let held = CloseGuard(notes);
     let stream =
         futures_util::stream::unfold((events.into_iter(), Some(end), held), |(mut left, end, held)| async move {
             if let Some(event) = left.next() {

@@ -19,11 +19,11 @@
 
 use super::{Checker, Finding, Verdict};
 use crate::db::PROMPT_TOKENS;
-use crate::history::{Arrival, Bucket, Call, Folded, Limits};
+use crate::history::{Arrival, Bucket, Call, Limits, RunHistory};
 use std::collections::BTreeSet;
 
 /// The guaranteed maximum delay between the last clock read and the write of the request head.
-const DELTA_US: u64 = 100_000;
+const SEND_DELAY_US: u64 = 100_000;
 /// The time after a paused node resumes within which the requests that it was about to send arrive.
 const AFTER_PAUSE_US: u64 = 250_000;
 
@@ -35,7 +35,7 @@ pub(super) const CHECKER: Checker = Checker {
 
 /// The interval with the largest excess over its allowance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Worst {
+struct WorstInterval {
     from_us: u64,
     to_us: u64,
     amount: u64,
@@ -43,26 +43,32 @@ struct Worst {
     excess: i128,
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let late = late_arrivals(history);
     let of = |limits: &Limits<'_>| {
         let buckets = [("tokens", limits.tokens), ("requests", limits.requests)].into_iter();
         let buckets = buckets.filter(|(_, bucket)| bucket.per_sec > 0);
-        buckets.map(|(dimension, bucket)| of_bucket(history, limits, dimension, bucket, &late)).collect::<Vec<_>>()
+        buckets.map(|(dimension, bucket)| check_bucket(history, limits, dimension, bucket, &late)).collect::<Vec<_>>()
     };
     history.limits().iter().flat_map(of).collect()
 }
 
-fn of_bucket(history: &Folded, limits: &Limits<'_>, dimension: &str, limit: Bucket, late: &BTreeSet<usize>) -> Finding {
+fn check_bucket(
+    history: &RunHistory,
+    limits: &Limits<'_>,
+    dimension: &str,
+    limit: Bucket,
+    late: &BTreeSet<usize>,
+) -> Finding {
     let name = format!("curve {} {dimension}", limits.name);
-    let arrivals =
-        history.arrivals.iter().enumerate().filter(|(place, (at_us, arrival))| {
-            !late.contains(place) && history.counts(limits, arrival, (*at_us, *at_us))
-        });
+    let arrivals = history.arrivals.iter().enumerate().filter(|(place, (at_us, arrival))| {
+        !late.contains(place) && history.counts_toward(limits, arrival, (*at_us, *at_us))
+    });
     let mut limit = limit;
     if dimension == "tokens" {
         let allowed = limit.burst.max(limit.per_sec.saturating_mul(60));
-        let all = history.arrivals.iter().filter(|(at_us, arrival)| history.counts(limits, arrival, (*at_us, *at_us)));
+        let all =
+            history.arrivals.iter().filter(|(at_us, arrival)| history.counts_toward(limits, arrival, (*at_us, *at_us)));
         let largest = all.filter_map(|(_, arrival)| requested_tokens(history, arrival)).max().unwrap_or(0);
         if largest > allowed {
             let message =
@@ -74,11 +80,11 @@ fn of_bucket(history: &Folded, limits: &Limits<'_>, dimension: &str, limit: Buck
     let events: Vec<(u64, u64)> = arrivals
         .map(|(_, (at_us, arrival))| (*at_us, if dimension == "tokens" { tokens(history, arrival) } else { 1 }))
         .collect();
-    let Some(worst) = worst(limit, &events) else {
+    let Some(worst) = worst_interval(limit, &events) else {
         return Finding::new(name, Verdict::Skipped, "nothing arrived");
     };
-    let d_us = needed_us(limit, &worst);
-    let allowed_us = DELTA_US + history.stall_us;
+    let d_us = required_slack_us(limit, &worst);
+    let allowed_us = SEND_DELAY_US + history.stall_us;
     let verdict = if d_us <= allowed_us { Verdict::Valid } else { Verdict::Invalid };
     let said = format!(
         "{} arrivals; the worst interval held {} in {:.3} s (from {} us); d = {:.1} ms of {:.1} ms; {} late after pauses",
@@ -94,12 +100,12 @@ fn of_bucket(history: &Folded, limits: &Limits<'_>, dimension: &str, limit: Buck
 }
 
 /// Returns the number of tokens that an arrival consumed from the token bucket.
-fn tokens(history: &Folded, arrival: &Arrival) -> u64 {
+fn tokens(history: &RunHistory, arrival: &Arrival) -> u64 {
     arrival.tokens(PROMPT_TOKENS).min(requested_tokens(history, arrival).unwrap_or(u64::MAX))
 }
 
 /// Returns the prompt plus `max_tokens` of the request behind an arrival.
-fn requested_tokens(history: &Folded, arrival: &Arrival) -> Option<u64> {
+fn requested_tokens(history: &RunHistory, arrival: &Arrival) -> Option<u64> {
     match &history.op(arrival.op?)?.call {
         Call::Chat(chat) => Some(PROMPT_TOKENS + chat.max_tokens),
         _ => None,
@@ -108,7 +114,7 @@ fn requested_tokens(history: &Folded, arrival: &Arrival) -> Option<u64> {
 
 /// Returns the indexes of the arrivals that a paused node was about to send. These are the first arrivals after the
 /// node resumed, up to one per thread.
-fn late_arrivals(history: &Folded) -> BTreeSet<usize> {
+fn late_arrivals(history: &RunHistory) -> BTreeSet<usize> {
     let mut late = BTreeSet::new();
     for fault in history.faults.iter().filter(|fault| fault.nemesis.starts_with("pause") && fault.struck_us.is_some()) {
         let (Some(struck_us), Some(resumed_us)) = (fault.struck_us, fault.to_us) else { continue };
@@ -124,8 +130,8 @@ fn late_arrivals(history: &Folded) -> BTreeSet<usize> {
     late
 }
 
-fn worst(limit: Bucket, events: &[(u64, u64)]) -> Option<Worst> {
-    let mut worst: Option<Worst> = None;
+fn worst_interval(limit: Bucket, events: &[(u64, u64)]) -> Option<WorstInterval> {
+    let mut worst: Option<WorstInterval> = None;
     let mut floor: Option<(i128, u64, u64)> = None;
     let mut total: u64 = 0;
     for &(at_us, amount) in events {
@@ -138,14 +144,14 @@ fn worst(limit: Bucket, events: &[(u64, u64)]) -> Option<Worst> {
         let Some((low, from_us, before)) = floor else { continue };
         let excess = (i128::from(total) - i128::from(limit.burst)) * 1_000_000 - refilled - low;
         if worst.is_none_or(|worst| excess > worst.excess) {
-            worst = Some(Worst { from_us, to_us: at_us, amount: total - before, excess });
+            worst = Some(WorstInterval { from_us, to_us: at_us, amount: total - before, excess });
         }
     }
     worst
 }
 
 /// Returns the smallest d for which the limit was respected, rounded up.
-fn needed_us(limit: Bucket, worst: &Worst) -> u64 {
+fn required_slack_us(limit: Bucket, worst: &WorstInterval) -> u64 {
     let per_sec = i128::from(limit.per_sec.max(1));
     u64::try_from(worst.excess.max(0).div_euclid(per_sec) + i128::from(worst.excess.max(0) % per_sec > 0))
         .unwrap_or(u64::MAX)
@@ -155,7 +161,7 @@ fn needed_us(limit: Bucket, worst: &Worst) -> u64 {
 mod tests {
     use super::*;
     use crate::history::{Chat, Header, Op, Outcome, Pool, Tenant};
-    use crate::rng::Chance;
+    use crate::rng::Rng;
 
     fn run(arrivals: &[(u64, u64)]) -> Finding {
         let pool = Pool { name: "m".into(), tokens_per_sec: 100, burst_tokens: 50, ..Pool::default() };
@@ -169,7 +175,7 @@ mod tests {
             (at_us, used)
         };
         let header = Header { pools: vec![pool], ..Header::default() };
-        let history = Folded { header, arrivals: arrivals.iter().map(arrival).collect(), ..Folded::default() };
+        let history = RunHistory { header, arrivals: arrivals.iter().map(arrival).collect(), ..RunHistory::default() };
         check(&history).remove(0)
     }
 
@@ -201,11 +207,11 @@ mod tests {
                 (0, Arrival { op: Some(id as u64), model: "m".into(), ..used })
             };
             let pool = Pool { name: "m".into(), tokens_per_sec: 10, burst_tokens: 50, ..Pool::default() };
-            let history = Folded {
+            let history = RunHistory {
                 header: Header { pools: vec![pool], ..Header::default() },
                 ops: sizes.iter().enumerate().map(op).collect(),
                 arrivals: sizes.iter().enumerate().map(arrival).collect(),
-                ..Folded::default()
+                ..RunHistory::default()
             };
             check(&history)[0].verdict
         };
@@ -216,10 +222,10 @@ mod tests {
 
     #[test]
     fn the_single_pass_agrees_with_checking_all_intervals() {
-        let mut chance = Chance::of(1, "curve");
+        let mut chance = Rng::from_seed(1, "curve");
         for _ in 0..200 {
-            let limit = Bucket { per_sec: chance.within(0, 3_000_000), burst: chance.within(0, 100) };
-            let mut events: Vec<(u64, u64)> = (0..20).map(|_| (chance.within(0, 99), chance.within(0, 40))).collect();
+            let limit = Bucket { per_sec: chance.range(0, 3_000_000), burst: chance.range(0, 100) };
+            let mut events: Vec<(u64, u64)> = (0..20).map(|_| (chance.range(0, 99), chance.range(0, 40))).collect();
             events.sort_unstable();
             let mut naive = i128::MIN;
             for i in 0..events.len() {
@@ -229,7 +235,7 @@ mod tests {
                     naive = naive.max((i128::from(sum) - i128::from(limit.burst)) * 1_000_000 - span);
                 }
             }
-            assert_eq!(worst(limit, &events).map(|worst| worst.excess), Some(naive));
+            assert_eq!(worst_interval(limit, &events).map(|worst| worst.excess), Some(naive));
         }
     }
 
@@ -247,11 +253,11 @@ mod tests {
             let arrival = |id| (0, Arrival { op: Some(id), model: format!("m{id}"), ..Arrival::default() });
             let keys_of_team = vec!["a".to_owned(), "b".to_owned()];
             let team = Tenant { keys: keys_of_team, rps: 1, burst_requests: 2, ..Tenant::default() };
-            check(&Folded {
+            check(&RunHistory {
                 header: Header { tenants: vec![team], ..Header::default() },
                 ops: keys.iter().enumerate().map(op).collect(),
                 arrivals: (0..keys.len() as u64).map(arrival).collect(),
-                ..Folded::default()
+                ..RunHistory::default()
             })[0]
                 .verdict
         };

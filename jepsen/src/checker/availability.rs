@@ -5,7 +5,7 @@
 //! request at all proves nothing.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::{Call, Chat, Fault, Folded, Op, Tenant};
+use crate::history::{Call, Chat, Fault, Op, RunHistory, Tenant};
 use std::collections::BTreeMap;
 
 /// The time after the end of a fault during which a gap is still attributed to that fault.
@@ -17,7 +17,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let all = longest_gaps(history, "availability".to_owned(), |_| true);
     let ample = history.header.tenants.iter().filter(|tenant| tenant.is_ample);
     let of = |tenant: &Tenant| {
@@ -28,10 +28,10 @@ fn check(history: &Folded) -> Vec<Finding> {
 }
 
 /// Reports the longest gaps between responses to the requests that `counts` selects.
-fn longest_gaps(history: &Folded, name: String, counts: impl Fn(&Chat) -> bool) -> Finding {
-    let began_us = history.began_us();
+fn longest_gaps(history: &RunHistory, name: String, counts: impl Fn(&Chat) -> bool) -> Finding {
+    let began_us = history.start_us();
     let ended_us = history.stage_us("mend").unwrap_or(u64::MAX);
-    let is_counted = |op: &&Op| op.answer().is_some() && matches!(&op.call, Call::Chat(chat) if counts(chat));
+    let is_counted = |op: &&Op| op.response().is_some() && matches!(&op.call, Call::Chat(chat) if counts(chat));
     let mut replies: Vec<u64> = history.ops.iter().filter(is_counted).filter_map(|op| op.ended_us).collect();
     replies.retain(|at_us| *at_us <= ended_us);
     replies.sort_unstable();
@@ -43,7 +43,7 @@ fn longest_gaps(history: &Folded, name: String, counts: impl Fn(&Chat) -> bool) 
     for at_us in replies.iter().copied().chain([ended_us].into_iter().filter(|end| *end != u64::MAX)) {
         let gap_us = at_us.saturating_sub(last_us);
         let mut in_calm = true;
-        for fault in history.faults.iter().filter(|fault| touches(fault, last_us, at_us)) {
+        for fault in history.faults.iter().filter(|fault| overlaps(fault, last_us, at_us)) {
             in_calm = false;
             let longest = gaps.entry(fault.nemesis.as_str()).or_default();
             *longest = (*longest).max(gap_us);
@@ -59,7 +59,7 @@ fn longest_gaps(history: &Folded, name: String, counts: impl Fn(&Chat) -> bool) 
     Finding::new(name, Verdict::Valid, said)
 }
 
-fn touches(fault: &Fault, from_us: u64, to_us: u64) -> bool {
+fn overlaps(fault: &Fault, from_us: u64, to_us: u64) -> bool {
     let ended_us = fault.to_us.map_or(u64::MAX, |to_us| to_us + AFTERMATH_US);
     fault.from_us <= to_us && from_us <= ended_us
 }
@@ -67,7 +67,7 @@ fn touches(fault: &Fault, from_us: u64, to_us: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Header, Outcome, Value};
+    use crate::history::{ChatResponse, Header, Outcome, Value};
 
     #[test]
     fn a_gap_is_attributed_to_the_faults_that_it_overlaps() {
@@ -80,10 +80,10 @@ mod tests {
             notes: Vec::new(),
             broken: None,
         };
-        assert!(touches(&fault, 9_000_000, 10_500_000));
-        assert!(touches(&fault, 12_000_000, 20_000_000));
-        assert!(!touches(&fault, 1_000_000, 9_999_999));
-        assert!(!touches(&fault, 14_000_001, 15_000_000));
+        assert!(overlaps(&fault, 9_000_000, 10_500_000));
+        assert!(overlaps(&fault, 12_000_000, 20_000_000));
+        assert!(!overlaps(&fault, 1_000_000, 9_999_999));
+        assert!(!overlaps(&fault, 14_000_001, 15_000_000));
     }
 
     #[test]
@@ -94,7 +94,7 @@ mod tests {
             call: Call::Chat(Chat { key: (*key).to_owned(), ..Chat::default() }),
             invoked_us: at_s * 1_000_000,
             ended_us: Some(at_s * 1_000_000),
-            outcome: Outcome::Ok(Value::Chat(Answer::default())),
+            outcome: Outcome::Ok(Value::Chat(ChatResponse::default())),
         };
         let ops = [(1, "k"), (2, "other"), (3, "other"), (4, "k")].iter().enumerate().map(op).collect();
         let kind = "key".to_owned();
@@ -102,7 +102,7 @@ mod tests {
         let keys = vec!["k".to_owned()];
         let ample = Tenant { kind, name, keys, is_ample: true, ..Tenant::default() };
         let header = Header { tenants: vec![ample], ..Header::default() };
-        let said: Vec<String> = check(&Folded { header, ops, ..Folded::default() })
+        let said: Vec<String> = check(&RunHistory { header, ops, ..RunHistory::default() })
             .into_iter()
             .map(|finding| format!("{}: {}", finding.checker, finding.said))
             .collect();

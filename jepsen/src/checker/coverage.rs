@@ -4,13 +4,13 @@
 //! such as a member that serves from an empty disk.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::{Fault, Folded};
+use crate::history::{Fault, RunHistory};
 use std::collections::BTreeMap;
 
 pub(super) const CHECKER: Checker =
     Checker { name: "coverage", claim: "every nemesis that was asked for was seen to strike, and was mended", check };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut findings: Vec<Finding> = history
         .header
         .skipped
@@ -28,7 +28,7 @@ fn check(history: &Folded) -> Vec<Finding> {
     }
     for (name, (tries, struck)) in strikes {
         let mut said = format!("struck {struck} of {tries} times");
-        let broken: Vec<&str> = of_name(history, name).filter_map(|fault| fault.broken.as_deref()).collect();
+        let broken: Vec<&str> = faults_by_name(history, name).filter_map(|fault| fault.broken.as_deref()).collect();
         if !broken.is_empty() {
             findings.push(Finding::new(
                 format!("coverage {name}"),
@@ -38,7 +38,7 @@ fn check(history: &Folded) -> Vec<Finding> {
             continue;
         }
         let verdict = if struck > 0 { Verdict::Valid } else { Verdict::Unknown };
-        let failed = of_name(history, name).filter(|fault| fault.struck_us.is_none());
+        let failed = faults_by_name(history, name).filter(|fault| fault.struck_us.is_none());
         if let Some(note) = failed.filter_map(|fault| fault.notes.last()).next() {
             said = format!("{said}; not struck: {note}");
         }
@@ -47,7 +47,7 @@ fn check(history: &Folded) -> Vec<Finding> {
     findings
 }
 
-fn of_name<'a>(history: &'a Folded, name: &'a str) -> impl Iterator<Item = &'a Fault> {
+fn faults_by_name<'a>(history: &'a RunHistory, name: &'a str) -> impl Iterator<Item = &'a Fault> {
     history.faults.iter().filter(move |fault| fault.nemesis == name)
 }
 
@@ -74,7 +74,7 @@ mod tests {
         };
         let broken = Fault { broken: Some("it served".into()), ..fault("disk", Some(1)) };
         let faults = vec![broken, fault("kill", Some(1)), fault("kill", None), fault("pause", None)];
-        let findings = check(&Folded { header, faults, ..Folded::default() });
+        let findings = check(&RunHistory { header, faults, ..RunHistory::default() });
         let verdicts: Vec<_> = findings.iter().map(|finding| (finding.checker.as_str(), finding.verdict)).collect();
         assert_eq!(
             verdicts,

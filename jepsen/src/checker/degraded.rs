@@ -5,11 +5,11 @@
 //! `fair_share` pools during that time. A `fail_open` pool has no limits while it is degraded.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::{Call, Folded, Pool};
+use crate::history::{Call, Pool, RunHistory};
 use std::collections::BTreeMap;
 
 /// The prefix that precedes the mode in the response header.
-const SAYS: &str = "scheduling_";
+const MODE_PREFIX: &str = "scheduling_";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "degraded",
@@ -17,29 +17,29 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let pools = history.header.pools.iter().filter(|pool| !pool.mode.is_empty());
-    pools.map(|pool| of_pool(history, pool)).collect()
+    pools.map(|pool| check_pool(history, pool)).collect()
 }
 
-fn of_pool(history: &Folded, pool: &Pool) -> Finding {
+fn check_pool(history: &RunHistory, pool: &Pool) -> Finding {
     let mut problems = Vec::new();
     let mut by_node = BTreeMap::new();
     let mut served = 0;
     for op in &history.ops {
-        let Some(answer) = op.answer() else { continue };
+        let Some(answer) = op.response() else { continue };
         if !matches!(&op.call, Call::Chat(chat) if chat.model == pool.name) {
             continue;
         }
         served += 1;
         // The header can also indicate that keys come from a snapshot, which this checker ignores.
         let said = answer.degraded.as_deref();
-        let Some((said, mode)) = said.and_then(|said| Some((said, said.strip_prefix(SAYS)?))) else { continue };
+        let Some((said, mode)) = said.and_then(|said| Some((said, said.strip_prefix(MODE_PREFIX)?))) else { continue };
         *by_node.entry(op.node).or_insert(0_u64) += 1;
         if mode != pool.mode {
             problems.push(format!("operation {} was served by node {} as {said}", op.id, op.node));
         }
-        if history.in_calm(op.invoked_us, op.ended_us.unwrap_or(op.invoked_us)) {
+        if history.is_fault_free(op.invoked_us, op.ended_us.unwrap_or(op.invoked_us)) {
             problems.push(format!("operation {} was served by node {} as {said}, in calm", op.id, op.node));
         }
     }
@@ -48,23 +48,23 @@ fn of_pool(history: &Folded, pool: &Pool) -> Finding {
         return Finding::new(name, Verdict::Skipped, "nothing was served");
     }
     let degraded: u64 = by_node.values().sum();
-    Finding::unless(name, &problems, format!("{served} served, {degraded} of them without a majority"))
+    Finding::from_problems(name, &problems, format!("{served} served, {degraded} of them without a majority"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Chat, Fault, Op, Outcome, Value};
+    use crate::history::{Chat, ChatResponse, Fault, Op, Outcome, Value};
 
     fn verdict(mode: &str, said: &str, is_calm: bool) -> Verdict {
-        let answer = Answer { degraded: Some(said.into()), ..Answer::default() };
+        let answer = ChatResponse { degraded: Some(said.into()), ..ChatResponse::default() };
         let call = Call::Chat(Chat { model: "m".into(), ..Chat::default() });
         let outcome = Outcome::Ok(Value::Chat(answer));
         let op = Op { id: 1, node: 1, call, invoked_us: 5_000_000, ended_us: Some(5_000_010), outcome };
         let fault = Fault { nemesis: "isolate".into(), from_us: 1_000_000, to_us: Some(6_000_000), ..Fault::default() };
         let pool = Pool { name: "m".into(), mode: mode.into(), ..Pool::default() };
         let faults = if is_calm { Vec::new() } else { vec![fault] };
-        of_pool(&Folded { ops: vec![op], faults, ..Folded::default() }, &pool).verdict
+        check_pool(&RunHistory { ops: vec![op], faults, ..RunHistory::default() }, &pool).verdict
     }
 
     #[test]

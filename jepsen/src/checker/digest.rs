@@ -1,13 +1,13 @@
 //! The digest checker, which verifies that nodes have the same ledger at the same log index.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::Folded;
+use crate::history::RunHistory;
 use std::collections::BTreeMap;
 
 pub(super) const CHECKER: Checker =
     Checker { name: "digest", claim: "the same digest on every node at every common index", check };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut seen: BTreeMap<u64, (u64, &str)> = BTreeMap::new();
     let mut compared = 0_u64;
     let mut problems = Vec::new();
@@ -29,7 +29,11 @@ fn check(history: &Folded) -> Vec<Finding> {
     if seen.is_empty() || (history.header.nodes > 1 && compared == 0 && problems.is_empty()) {
         return vec![Finding::new("digest", Verdict::Skipped, "nodes told no digest at a common index")];
     }
-    vec![Finding::unless("digest", &problems, format!("{} indexes, {compared} of them on two nodes", seen.len()))]
+    vec![Finding::from_problems(
+        "digest",
+        &problems,
+        format!("{} indexes, {compared} of them on two nodes", seen.len()),
+    )]
 }
 
 #[cfg(test)]
@@ -42,7 +46,7 @@ mod tests {
         let state = |node, index, digest: &str| {
             (0, NodeState { node, digest_index: index, digest: Some(digest.into()), ..NodeState::default() })
         };
-        let verdict = |states| check(&Folded { states, ..Folded::default() })[0].verdict;
+        let verdict = |states| check(&RunHistory { states, ..RunHistory::default() })[0].verdict;
         assert_eq!(verdict(vec![state(1, 7, "a"), state(2, 7, "a"), state(2, 8, "b")]), Verdict::Valid);
         assert_eq!(verdict(vec![state(1, 7, "a"), state(2, 7, "b")]), Verdict::Invalid);
         assert_eq!(verdict(vec![]), Verdict::Skipped);

@@ -7,14 +7,14 @@
 
 use super::{Checker, Finding, Verdict};
 use crate::db::AGING_QUANTUM_MS;
-use crate::history::{Call, Folded};
+use crate::history::{Call, RunHistory};
 
 /// The bound on the 99th percentile of inversions with real processes. The machine's stall and the network time of one
 /// decision are added to the bound.
 const BOUND_US: u64 = 10_000;
 /// The minimum number of fault-free requests needed to judge the percentile. With fewer requests, the percentile is
 /// only reported.
-const JUDGED_FROM: usize = 300;
+const SAMPLES_MIN: usize = 300;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "inversion",
@@ -24,13 +24,13 @@ pub(super) const CHECKER: Checker = Checker {
 
 /// The priority and timing of a served request, derived from its response.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Served {
+pub(super) struct ServedRequest {
     pub(super) priority: u8,
     pub(super) came_us: u64,
     pub(super) admitted_us: u64,
 }
 
-impl Served {
+impl ServedRequest {
     /// Returns the request's effective priority at the given time, including aging.
     pub(super) fn priority_at(self, at_us: u64) -> u64 {
         let gained = at_us.saturating_sub(self.came_us) / (AGING_QUANTUM_MS * 1_000);
@@ -38,21 +38,21 @@ impl Served {
     }
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut findings = Vec::new();
     for pool in &history.header.pools {
-        let mut served = served(history, &pool.name);
+        let mut served = served_requests(history, &pool.name);
         served.sort_unstable_by_key(|served| served.admitted_us);
         if served.iter().all(|one| one.priority == served[0].priority) {
             continue;
         }
-        findings.push(of_pool(&pool.name, &served, history));
+        findings.push(check_pool(&pool.name, &served, history));
     }
     findings
 }
 
-fn of_pool(pool: &str, served: &[Served], history: &Folded) -> Finding {
-    let calm = served.iter().filter(|served| history.in_calm(served.came_us, served.admitted_us));
+fn check_pool(pool: &str, served: &[ServedRequest], history: &RunHistory) -> Finding {
+    let calm = served.iter().filter(|served| history.is_fault_free(served.came_us, served.admitted_us));
     let mut inversions: Vec<u64> = calm.map(|one| inversion_us(*one, served)).collect();
     inversions.sort_unstable();
     let name = format!("inversion {pool}");
@@ -62,7 +62,7 @@ fn of_pool(pool: &str, served: &[Served], history: &Folded) -> Finding {
     let p99_us = inversions[(inversions.len() - 1) * 99 / 100];
     let verdict = match inversions.len() {
         // The 99th percentile of a small sample is just its worst case.
-        ..JUDGED_FROM => Verdict::Skipped,
+        ..SAMPLES_MIN => Verdict::Skipped,
         _ if p99_us <= BOUND_US + history.stall_us + history.header.distances.decision_us() => Verdict::Valid,
         _ => Verdict::Invalid,
     };
@@ -77,22 +77,22 @@ fn of_pool(pool: &str, served: &[Served], history: &Folded) -> Finding {
     Finding::new(name, verdict, said)
 }
 
-pub(super) fn served(history: &Folded, pool: &str) -> Vec<Served> {
+pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedRequest> {
     let one = |op: &crate::history::Op| {
         let Call::Chat(chat) = &op.call else { return None };
-        let answer = op.answer().filter(|answer| answer.admitted_us > 0 && chat.model == pool)?;
+        let answer = op.response().filter(|answer| answer.admitted_us > 0 && chat.model == pool)?;
         let came_us = answer.admitted_us.saturating_sub(answer.wait_ms * 1_000);
-        Some(Served { priority: chat.priority, came_us, admitted_us: answer.admitted_us })
+        Some(ServedRequest { priority: chat.priority, came_us, admitted_us: answer.admitted_us })
     };
     history.ops.iter().filter_map(one).collect()
 }
 
 /// Returns the longest inversion that `passed` experienced. `all` must be sorted by admission time.
-fn inversion_us(passed: Served, all: &[Served]) -> u64 {
+fn inversion_us(passed: ServedRequest, all: &[ServedRequest]) -> u64 {
     let from = all.partition_point(|other| other.admitted_us <= passed.came_us);
     let beside = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);
     let less = beside.filter(|other| other.priority_at(other.admitted_us) > passed.priority_at(other.admitted_us));
-    let long = |other: &Served| (other.admitted_us - passed.came_us).min(passed.admitted_us - other.admitted_us);
+    let long = |other: &ServedRequest| (other.admitted_us - passed.came_us).min(passed.admitted_us - other.admitted_us);
     less.map(long).max().unwrap_or(0)
 }
 
@@ -100,8 +100,8 @@ fn inversion_us(passed: Served, all: &[Served]) -> u64 {
 mod tests {
     use super::*;
 
-    fn one(priority: u8, came_ms: u64, admitted_ms: u64) -> Served {
-        Served { priority, came_us: came_ms * 1_000, admitted_us: admitted_ms * 1_000 }
+    fn one(priority: u8, came_ms: u64, admitted_ms: u64) -> ServedRequest {
+        ServedRequest { priority, came_us: came_ms * 1_000, admitted_us: admitted_ms * 1_000 }
     }
 
     #[test]

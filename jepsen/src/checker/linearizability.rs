@@ -28,7 +28,7 @@ pub(super) struct Span<E> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum SearchResult {
     Linearizable,
     /// The history is not linearizable. Contains the ID of the operation that could not have taken effect.
     Broken(u64),
@@ -39,7 +39,7 @@ pub(super) enum Found {
 /// when it started.
 ///
 /// `step` returns the state after an effect, or `None` if the effect is impossible in that state.
-pub(super) fn explains<S, E>(initial: S, order: &[&Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> bool {
+pub(super) fn is_linearization<S, E>(initial: S, order: &[&Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> bool {
     let mut state = initial;
     let mut latest_begin_us = 0;
     for span in order {
@@ -55,8 +55,8 @@ pub(super) fn explains<S, E>(initial: S, order: &[&Span<E>], step: impl Fn(&S, &
     true
 }
 
-/// Searches for an order in which all operations could have taken effect. See [`explains`] for `step`.
-pub(super) fn search<S, E>(initial: S, spans: &[Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> Found
+/// Searches for an order in which all operations could have taken effect. See [`is_linearization`] for `step`.
+pub(super) fn search<S, E>(initial: S, spans: &[Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> SearchResult
 where
     S: Clone + Eq + Hash,
 {
@@ -90,21 +90,21 @@ where
                 }
             }
             if seen.len() > CONFIGURATIONS_MAX {
-                return Found::TooMany;
+                return SearchResult::TooMany;
             }
         }
         if configurations.is_empty() {
-            return Found::Broken(spans[place].id);
+            return SearchResult::Broken(spans[place].id);
         }
         open.remove(&place);
     }
-    Found::Linearizable
+    SearchResult::Linearizable
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rng::Chance;
+    use crate::rng::Rng;
     use todc_utils::{Action, History, Specification, WGLChecker};
 
     /// An operation on a combined quota and register, which is enough to expose differences between search algorithms.
@@ -125,9 +125,9 @@ mod tests {
         }
     }
 
-    struct Published;
+    struct ReferenceModel;
 
-    impl Specification for Published {
+    impl Specification for ReferenceModel {
         type State = i64;
         type Operation = Effect;
 
@@ -151,21 +151,21 @@ mod tests {
             let effect = spans[place].effect;
             (place, if is_end { Action::Response(effect) } else { Action::Call(effect) })
         };
-        WGLChecker::<Published>::is_linearizable(History::from_actions(events.into_iter().map(action).collect()))
+        WGLChecker::<ReferenceModel>::is_linearizable(History::from_actions(events.into_iter().map(action).collect()))
     }
 
     #[test]
     fn the_search_agrees_with_a_published_checker() {
-        let mut chance = Chance::of(1, "linear");
+        let mut chance = Rng::from_seed(1, "linear");
         let mut verdicts = [0, 0];
         for _ in 0..4_000 {
-            let count = chance.within(2, 9);
+            let count = chance.range(2, 9);
             let spans: Vec<Span<Effect>> = (0..count)
                 .map(|id| {
-                    let from_us = chance.within(0, 30);
-                    let to_us = from_us + chance.within(0, 12);
-                    let value = i64::try_from(chance.within(0, 3)).unwrap();
-                    let (effect, to_us) = match chance.within(0, 6) {
+                    let from_us = chance.range(0, 30);
+                    let to_us = from_us + chance.range(0, 12);
+                    let value = i64::try_from(chance.range(0, 3)).unwrap();
+                    let (effect, to_us) = match chance.range(0, 6) {
                         0 => (Effect::Write(value), None),
                         1 | 2 => (Effect::Write(value), Some(to_us)),
                         3 => (Effect::Take(value), Some(to_us)),
@@ -175,7 +175,7 @@ mod tests {
                     Span { id, effect, from_us, to_us }
                 })
                 .collect();
-            let agrees = search(0, &spans, step) == Found::Linearizable;
+            let agrees = search(0, &spans, step) == SearchResult::Linearizable;
             assert_eq!(agrees, published(&spans), "{spans:?}");
             verdicts[usize::from(agrees)] += 1;
         }
@@ -187,9 +187,9 @@ mod tests {
         let span = |id, effect, from_us, to_us| Span { id, effect, from_us, to_us: Some(to_us) };
         let write = span(1, Effect::Write(5), 10, 20);
         let read = span(2, Effect::Read(5), 15, 30);
-        assert!(explains(0, &[&write, &read], step));
-        assert!(!explains(0, &[&read, &write], step));
+        assert!(is_linearization(0, &[&write, &read], step));
+        assert!(!is_linearization(0, &[&read, &write], step));
         let stale = span(3, Effect::Read(0), 25, 30);
-        assert!(!explains(0, &[&stale, &write], step), "it began after the write had ended");
+        assert!(!is_linearization(0, &[&stale, &write], step), "it began after the write had ended");
     }
 }

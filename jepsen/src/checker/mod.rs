@@ -26,7 +26,7 @@ mod utilization;
 pub(crate) use shares::Kind;
 pub(crate) use utilization::{Phase, Share, shares as shares_served};
 
-use crate::history::Folded;
+use crate::history::RunHistory;
 use serde::Serialize;
 
 /// The result of a check. The variants are ordered from best to worst.
@@ -75,7 +75,7 @@ impl Finding {
     }
 
     /// Returns an invalid finding that lists the first few problems, or a valid finding if there are no problems.
-    fn unless(checker: impl Into<String>, problems: &[String], otherwise: impl Into<String>) -> Self {
+    fn from_problems(checker: impl Into<String>, problems: &[String], otherwise: impl Into<String>) -> Self {
         match problems {
             [] => Self::new(checker, Verdict::Valid, otherwise),
             problems => {
@@ -93,7 +93,7 @@ pub(crate) struct Checker {
     /// The guarantee that the checker verifies.
     pub(crate) claim: &'static str,
     /// The function that checks a history.
-    check: fn(&Folded) -> Vec<Finding>,
+    check: fn(&RunHistory) -> Vec<Finding>,
 }
 
 /// The kind of property that a checker verifies.
@@ -116,7 +116,7 @@ impl Checker {
     }
 
     /// Checks a history and classifies the failures.
-    fn run(&self, history: &Folded) -> Vec<Finding> {
+    fn run(&self, history: &RunHistory) -> Vec<Finding> {
         let classify = |finding: Finding| match (finding.verdict, self.property()) {
             (Verdict::Invalid, Property::Timing) => Finding { verdict: Verdict::TimingMiss, ..finding },
             _ => finding,
@@ -151,7 +151,7 @@ pub(crate) const CHECKERS: [Checker; 19] = [
 /// The checkers whose guarantees apply to each cluster separately. All other guarantees apply to the whole run.
 ///
 /// A run has several clusters if the majority is lost: recovery creates a new cluster, and the old cluster may return.
-const OF_A_CLUSTER: [&str; 8] = [
+const PER_CLUSTER_CHECKERS: [&str; 8] = [
     arrival_curve::CHECKER.name,
     permits::CHECKER.name,
     quota_linearizability::CHECKER.name,
@@ -163,22 +163,23 @@ const OF_A_CLUSTER: [&str; 8] = [
 ];
 
 /// Runs every checker on a history.
-pub(crate) fn judge(history: &Folded) -> Vec<Finding> {
+pub(crate) fn check_all(history: &RunHistory) -> Vec<Finding> {
     if let Some((error, ended)) = &history.unmended {
         // The data that the checkers need can be collected only when every node is running.
         let verdict = if *ended { Verdict::Invalid } else { Verdict::Unknown };
         return vec![Finding::new("mend", verdict, error.lines().next().unwrap_or_default())];
     }
-    let is_of_cluster = |checker: &&Checker| !history.recoveries.is_empty() && OF_A_CLUSTER.contains(&checker.name);
+    let is_of_cluster =
+        |checker: &&Checker| !history.recoveries.is_empty() && PER_CLUSTER_CHECKERS.contains(&checker.name);
     let (of_cluster, of_run): (Vec<&Checker>, Vec<&Checker>) = CHECKERS.iter().partition(is_of_cluster);
-    let mut findings = if of_cluster.is_empty() { Vec::new() } else { by_cluster(history, &of_cluster) };
+    let mut findings = if of_cluster.is_empty() { Vec::new() } else { check_each_cluster(history, &of_cluster) };
     findings.extend(of_run.iter().flat_map(|checker| checker.run(history)));
     findings
 }
 
 /// Runs the checkers on each cluster's history. Returns the findings for the surviving cluster, except where another
 /// cluster has a worse finding.
-fn by_cluster(history: &Folded, checkers: &[&Checker]) -> Vec<Finding> {
+fn check_each_cluster(history: &RunHistory, checkers: &[&Checker]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for (place, cluster) in history.clusters().iter().enumerate().rev() {
         for finding in checkers.iter().flat_map(|checker| checker.run(cluster)) {
@@ -221,8 +222,8 @@ mod tests {
     #[test]
     fn only_inversion_and_useful_can_fail_with_the_exit_code_that_ci_reruns() {
         let exit_code = |name| {
-            let check = |_: &Folded| vec![Finding::unless("c", &["a problem".to_owned()], "")];
-            verdict(&Checker { name, claim: "", check }.run(&Folded::default())).exit_code()
+            let check = |_: &RunHistory| vec![Finding::from_problems("c", &["a problem".to_owned()], "")];
+            verdict(&Checker { name, claim: "", check }.run(&RunHistory::default())).exit_code()
         };
         for name in CHECKERS.iter().map(|checker| checker.name).chain(["a new checker"]) {
             assert_eq!(exit_code(name), if ["inversion", "useful"].contains(&name) { 3 } else { 1 }, "{name}");
@@ -239,7 +240,7 @@ mod tests {
 
     /// Returns the verdict for a bucket of 50 tokens, given the node and second of each 50-token arrival. Node 1 is
     /// lost, node 3 recovers alone at 20 s, and node 1 rejoins as a new member at 30 s.
-    fn of_a_recovery(arrivals: &[(u64, u64)]) -> Verdict {
+    fn recovery_verdict(arrivals: &[(u64, u64)]) -> Verdict {
         const S: u64 = 1_000_000;
         let pool = Pool { name: "m".into(), tokens_per_sec: 1, burst_tokens: 50, ..Pool::default() };
         let op = |(id, &(node, at_s)): (usize, &(u64, u64))| Op {
@@ -261,8 +262,8 @@ mod tests {
         let arrivals = ops.iter().map(arrival).collect();
         let recoveries = vec![Recovery { at_us: 20 * S, sure_us: 15 * S, lost: [(1, 30 * S)].into() }];
         let header = Header { pools: vec![pool], ..Header::default() };
-        let history = Folded { header, ops, arrivals, recoveries, ..Folded::default() };
-        let findings = judge(&history);
+        let history = RunHistory { header, ops, arrivals, recoveries, ..RunHistory::default() };
+        let findings = check_all(&history);
         findings.iter().find(|finding| finding.checker == "curve m tokens").unwrap().verdict
     }
 
@@ -270,12 +271,12 @@ mod tests {
     fn after_a_recovery_limits_hold_in_each_cluster() {
         // The survivor may have missed the lost node's last actions, and the old cluster may spend its remaining tokens
         // again.
-        assert_eq!(of_a_recovery(&[(1, 16), (3, 21)]), Verdict::Valid);
-        assert_eq!(of_a_recovery(&[(3, 21), (1, 22)]), Verdict::Valid);
+        assert_eq!(recovery_verdict(&[(1, 16), (3, 21)]), Verdict::Valid);
+        assert_eq!(recovery_verdict(&[(3, 21), (1, 22)]), Verdict::Valid);
         // The survivor has everything that was acknowledged long before the loss.
-        assert_eq!(of_a_recovery(&[(1, 14), (3, 21)]), Verdict::Invalid);
+        assert_eq!(recovery_verdict(&[(1, 14), (3, 21)]), Verdict::Invalid);
         // Both the old and the new cluster account for their own usage.
-        assert_eq!(of_a_recovery(&[(1, 16), (1, 22)]), Verdict::Invalid);
-        assert_eq!(of_a_recovery(&[(3, 21), (1, 31)]), Verdict::Invalid);
+        assert_eq!(recovery_verdict(&[(1, 16), (1, 22)]), Verdict::Invalid);
+        assert_eq!(recovery_verdict(&[(3, 21), (1, 31)]), Verdict::Invalid);
     }
 }

@@ -9,7 +9,7 @@
 
 use super::{Checker, Finding, Verdict};
 use crate::db::QUEUE_TIMEOUT_MS;
-use crate::history::{Call, Fault, Folded, Op, Outcome};
+use crate::history::{Call, Fault, Op, Outcome, RunHistory};
 
 /// The most that one gap between admissions adds to the progress.
 const GAP_US: u64 = 200_000;
@@ -20,7 +20,7 @@ const RECONNECT_US: u64 = 3_000_000;
 /// The time for which an election can go unreported by the nodes' periodic states.
 const STATE_LAG_US: u64 = 1_500_000;
 /// With fewer judged orderings, the verdict is unknown. A gateway that ignores priorities fails nearly every one.
-const JUDGED_MIN: usize = 10;
+const SAMPLES_MIN: usize = 10;
 const TIMED_OUT: &str = "429 rate_limit_exceeded";
 
 pub(super) const CHECKER: Checker = Checker {
@@ -42,11 +42,11 @@ struct Wait {
     elsewhere_us: u64,
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     history.header.pools.iter().filter(|pool| pool.has_backlog).map(|pool| check_pool(history, &pool.name)).collect()
 }
 
-fn check_pool(history: &Folded, pool: &str) -> Finding {
+fn check_pool(history: &RunHistory, pool: &str) -> Finding {
     let waits = history.ops.iter().filter_map(|op| wait(op, pool));
     let (urgent, mut backlog): (Vec<Wait>, Vec<Wait>) = waits.partition(|wait| wait.is_urgent);
     backlog.retain(|wait| wait.is_admitted);
@@ -71,7 +71,7 @@ fn check_pool(history: &Folded, pool: &str) -> Finding {
         // An ordering is judged only if serving the earlier requests first would have been a violation.
         if progress_us(rivals.filter(|other| other.from_us < request.from_us)) > allowed_us {
             judged += 1;
-            under_faults += usize::from(!history.in_calm(request.from_us, request.to_us));
+            under_faults += usize::from(!history.is_fault_free(request.from_us, request.to_us));
         }
     }
     let name = format!("order {pool}");
@@ -81,10 +81,10 @@ fn check_pool(history: &Folded, pool: &str) -> Finding {
         worst_us / 1_000
     );
     let required = if history.faults.is_empty() { judged } else { under_faults };
-    if problems.is_empty() && required < JUDGED_MIN {
-        return Finding::new(name, Verdict::Unknown, format!("{summary}; too few, {JUDGED_MIN} are required"));
+    if problems.is_empty() && required < SAMPLES_MIN {
+        return Finding::new(name, Verdict::Unknown, format!("{summary}; too few, {SAMPLES_MIN} are required"));
     }
-    let finding = Finding::unless(name, &problems, "no violations");
+    let finding = Finding::from_problems(name, &problems, "no violations");
     Finding { said: format!("{summary}; {}", finding.said), ..finding }
 }
 
@@ -94,7 +94,7 @@ fn wait(op: &Op, pool: &str) -> Option<Wait> {
     if chat.model != pool {
         return None;
     }
-    let answer = op.answer().filter(|answer| answer.admitted_us > 0);
+    let answer = op.response().filter(|answer| answer.admitted_us > 0);
     let (to_us, waited_us) = match (answer, &op.outcome) {
         (Some(answer), _) => (answer.admitted_us, answer.wait_ms * 1_000),
         (None, Outcome::Fail(error)) if error == TIMED_OUT => {
@@ -122,7 +122,7 @@ fn progress_us<'a>(admissions: impl Iterator<Item = &'a Wait> + Clone) -> u64 {
 }
 
 /// Returns whether there was no election, and no fault on the request's node or the leader, around the request's wait.
-fn is_connected(history: &Folded, request: &Wait) -> bool {
+fn is_connected(history: &RunHistory, request: &Wait) -> bool {
     let from_us = request.from_us.saturating_sub(RECONNECT_US);
     let to_us = request.to_us + STATE_LAG_US;
     let states = history.states.iter().filter(|(at_us, _)| (from_us..=to_us).contains(at_us));
@@ -140,7 +140,7 @@ fn is_connected(history: &Folded, request: &Wait) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Chat, Header, NodeState, Pool, Value};
+    use crate::history::{Chat, ChatResponse, Header, NodeState, Pool, Value};
 
     const MS: u64 = 1_000;
 
@@ -152,21 +152,21 @@ mod tests {
             call: Call::Chat(Chat { model: "m".into(), priority, ..Chat::default() }),
             invoked_us: came_ms * MS,
             ended_us: Some(admitted_us + MS),
-            outcome: Outcome::Ok(Value::Chat(Answer { wait_ms, admitted_us, ..Answer::default() })),
+            outcome: Outcome::Ok(Value::Chat(ChatResponse { wait_ms, admitted_us, ..ChatResponse::default() })),
         }
     }
 
     /// Node 1 is the leader and serves a backlog of 2 s for 40 s. Node `faulty` has a fault the whole time.
-    fn history(faulty: u64, urgent: impl Iterator<Item = Op>) -> Folded {
+    fn history(faulty: u64, urgent: impl Iterator<Item = Op>) -> RunHistory {
         let pools = vec![Pool { name: "m".into(), has_backlog: true, ..Pool::default() }];
         let fault = Fault { nodes: vec![faulty], struck_us: Some(0), ..Fault::default() };
         let state = NodeState { leader: Some(1), term: 1, ..NodeState::default() };
-        Folded {
+        RunHistory {
             header: Header { nodes: 3, pools, ..Header::default() },
             ops: (0..400).map(|number| request(1, 9, number * 100, 2_000)).chain(urgent).collect(),
             faults: vec![fault],
             states: (0..45).map(|second| (second * 1_000 * MS, state.clone())).collect(),
-            ..Folded::default()
+            ..RunHistory::default()
         }
     }
 
@@ -174,7 +174,7 @@ mod tests {
         (5..35).map(move |second| request(node, 0, second * 1_000 + 10, wait_ms))
     }
 
-    fn verdict(history: &Folded) -> Verdict {
+    fn verdict(history: &RunHistory) -> Verdict {
         check(history)[0].verdict
     }
 
@@ -206,14 +206,14 @@ mod tests {
     fn grants_that_an_outage_delays_are_not_a_violation() {
         let mut history = history(1, urgent(1, 50).chain([request(1, 0, 9_900, 3_300)]));
         let in_outage =
-            |op: &Op| op.answer().is_some_and(|answer| (10_100..13_000).contains(&(answer.admitted_us / MS)));
+            |op: &Op| op.response().is_some_and(|answer| (10_100..13_000).contains(&(answer.admitted_us / MS)));
         history.ops.retain(|op| !in_outage(op));
         assert_eq!(verdict(&history), Verdict::Valid);
     }
 
     #[test]
     fn too_few_orderings_under_faults_are_not_a_pass() {
-        assert_eq!(verdict(&history(3, urgent(1, 50).take(JUDGED_MIN - 1))), Verdict::Unknown);
+        assert_eq!(verdict(&history(3, urgent(1, 50).take(SAMPLES_MIN - 1))), Verdict::Unknown);
         let mut calm = history(3, urgent(1, 50));
         calm.faults[0].to_us = Some(0);
         assert_eq!(verdict(&calm), Verdict::Unknown);

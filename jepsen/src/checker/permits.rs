@@ -2,7 +2,7 @@
 //! its limit allows.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::{Arrival, Folded, Limits};
+use crate::history::{Arrival, Limits, RunHistory};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "permits",
@@ -10,14 +10,15 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
-    history.limits().iter().filter(|limits| limits.concurrent > 0).map(|limits| of(history, limits)).collect()
+fn check(history: &RunHistory) -> Vec<Finding> {
+    history.limits().iter().filter(|limits| limits.concurrent > 0).map(|limits| check_limits(history, limits)).collect()
 }
 
-fn of(history: &Folded, limits: &Limits<'_>) -> Finding {
+fn check_limits(history: &RunHistory, limits: &Limits<'_>) -> Finding {
     let limit = limits.concurrent;
-    let counts =
-        |at_us: u64, arrival: &Arrival| history.counts(limits, arrival, (at_us, arrival.ended_us.unwrap_or(u64::MAX)));
+    let counts = |at_us: u64, arrival: &Arrival| {
+        history.counts_toward(limits, arrival, (at_us, arrival.ended_us.unwrap_or(u64::MAX)))
+    };
     // Within one microsecond, ends sort before starts, because the upstream records an end before the client sees it.
     let mut edges: Vec<(u64, i64)> = Vec::new();
     for (at_us, arrival) in history.arrivals.iter().filter(|(at_us, arrival)| counts(*at_us, arrival)) {
@@ -53,7 +54,7 @@ mod tests {
         let verdict = |arrivals| {
             let pool = Pool { name: "m".into(), concurrent: 2, ..Pool::default() };
             let header = Header { pools: vec![pool], ..Header::default() };
-            check(&Folded { header, arrivals, ..Folded::default() })[0].verdict
+            check(&RunHistory { header, arrivals, ..RunHistory::default() })[0].verdict
         };
         let apart = vec![arrival(1, Some(5)), arrival(2, Some(6)), arrival(5, Some(9))];
         assert_eq!(verdict(apart), Verdict::Valid);

@@ -10,35 +10,35 @@
 //! checker therefore only judges requests from nodes that have rejected a request and have had no fault since.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::{Arrival, Call, Folded, Op, Outcome};
+use crate::history::{Arrival, Call, Op, Outcome, RunHistory};
 use std::collections::BTreeMap;
 
-const REFUSED: &str = "503 circuit_open";
+const CIRCUIT_OPEN: &str = "503 circuit_open";
 /// The default number of consecutive failures that opens a circuit breaker.
-const FAILURES: usize = 3;
+const FAILURE_THRESHOLD: usize = 3;
 
 pub(super) const CHECKER: Checker =
     Checker { name: "probes", claim: "at most one probe at a time while a circuit is open, over all nodes", check };
 
 /// A period in which a circuit breaker was open on a majority of nodes, with the time of each node's first rejection.
 #[derive(Clone, Debug, Default)]
-struct Spell {
+struct OpenPeriod {
     from_us: u64,
     to_us: u64,
     refused_us: BTreeMap<u64, u64>,
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let pools = history.header.pools.iter().filter(|pool| pool.breaks);
-    pools.map(|pool| of_pool(history, &pool.name)).collect()
+    pools.map(|pool| check_pool(history, &pool.name)).collect()
 }
 
-fn of_pool(history: &Folded, pool: &str) -> Finding {
+fn check_pool(history: &RunHistory, pool: &str) -> Finding {
     let arrivals: Vec<&(u64, Arrival)> = history.arrivals.iter().filter(|(_, arrival)| arrival.model == pool).collect();
     let mut problems = Vec::new();
     let mut probes = 0;
     let mut open_us = 0;
-    let spells = spells(history, pool, &arrivals);
+    let spells = open_periods(history, pool, &arrivals);
     for spell in &spells {
         open_us += spell.to_us - spell.from_us;
         let mut busy: Option<(u64, u64)> = None;
@@ -64,10 +64,10 @@ fn of_pool(history: &Folded, pool: &str) -> Finding {
         return Finding::new(name, Verdict::Skipped, "no circuit was open for a majority");
     }
     let said = format!("open {} times, {:.1} s in all, {probes} probes", spells.len(), open_us as f64 / 1e6);
-    Finding::unless(name, &problems, said)
+    Finding::from_problems(name, &problems, said)
 }
 
-fn spells(history: &Folded, pool: &str, arrivals: &[&(u64, Arrival)]) -> Vec<Spell> {
+fn open_periods(history: &RunHistory, pool: &str, arrivals: &[&(u64, Arrival)]) -> Vec<OpenPeriod> {
     let answered = arrivals.iter().filter(|(_, arrival)| arrival.status == 200);
     let mut successes: Vec<u64> = answered.filter_map(|(_, arrival)| arrival.ended_us).collect();
     successes.sort_unstable();
@@ -77,14 +77,15 @@ fn spells(history: &Folded, pool: &str, arrivals: &[&(u64, Arrival)]) -> Vec<Spe
     // The time of each node's first rejection, keyed by the number of preceding successes.
     let mut refusals: BTreeMap<usize, BTreeMap<u64, u64>> = BTreeMap::new();
     let is_refusal = |op: &&Op| {
-        matches!(&op.call, Call::Chat(chat) if chat.model == pool) && op.outcome == Outcome::Fail(REFUSED.to_owned())
+        matches!(&op.call, Call::Chat(chat) if chat.model == pool)
+            && op.outcome == Outcome::Fail(CIRCUIT_OPEN.to_owned())
     };
     for op in history.ops.iter().filter(is_refusal) {
         let ended_us = op.ended_us.unwrap_or(u64::MAX);
         let before = successes.partition_point(|at_us| *at_us < op.invoked_us);
         let success_us = before.checked_sub(1).map_or(0, |last| successes[last]);
         let since = |until_us: u64| failures.partition_point(|at_us| *at_us < until_us);
-        if since(op.invoked_us) - since(success_us) < FAILURES {
+        if since(op.invoked_us) - since(success_us) < FAILURE_THRESHOLD {
             continue;
         }
         let first = refusals.entry(before).or_default().entry(op.node).or_insert(ended_us);
@@ -96,7 +97,7 @@ fn spells(history: &Folded, pool: &str, arrivals: &[&(u64, Arrival)]) -> Vec<Spe
         heard.sort_unstable();
         let from_us = *heard.get(minority)?;
         let to_us = successes.get(before).copied().or_else(|| history.stage_us("mend"))?;
-        (from_us < to_us).then_some(Spell { from_us, to_us, refused_us })
+        (from_us < to_us).then_some(OpenPeriod { from_us, to_us, refused_us })
     };
     refusals.into_iter().filter_map(spell).collect()
 }
@@ -110,7 +111,7 @@ mod tests {
 
     fn refused(id: u64, node: u64, at_us: u64) -> Op {
         let call = Call::Chat(Chat { model: "m".into(), ..Chat::default() });
-        let outcome = Outcome::Fail(REFUSED.into());
+        let outcome = Outcome::Fail(CIRCUIT_OPEN.into());
         Op { id, node, call, invoked_us: at_us, ended_us: Some(at_us + 10), outcome }
     }
 
@@ -129,7 +130,7 @@ mod tests {
         }
         let pools = vec![Pool { name: "m".into(), breaks: true, ..Pool::default() }];
         let header = Header { nodes: 3, pools, ..Header::default() };
-        check(&Folded { header, ops, arrivals, ..Folded::default() })[0].verdict
+        check(&RunHistory { header, ops, arrivals, ..RunHistory::default() })[0].verdict
     }
 
     #[test]

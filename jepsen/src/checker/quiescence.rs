@@ -2,12 +2,12 @@
 //! stopped and all faults are repaired.
 
 use super::{Checker, Finding, Verdict};
-use crate::history::Folded;
+use crate::history::RunHistory;
 
 pub(super) const CHECKER: Checker =
     Checker { name: "quiet", claim: "nothing outstanding on any node after quiet", check };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut problems = Vec::new();
     let mut heard = 0;
     for (_, state) in history.states.iter().filter(|(_, state)| state.is_final) {
@@ -20,7 +20,7 @@ fn check(history: &Folded) -> Vec<Finding> {
         let said = format!("{heard} of {} nodes answered after the run", history.header.nodes);
         return vec![Finding::new("quiet", Verdict::Unknown, said)];
     }
-    vec![Finding::unless("quiet", &problems, format!("{heard} nodes at rest"))]
+    vec![Finding::from_problems("quiet", &problems, format!("{heard} nodes at rest"))]
 }
 
 #[cfg(test)]
@@ -35,7 +35,8 @@ mod tests {
             (0, NodeState { node: 1, is_final: true, outstanding, ..NodeState::default() })
         };
         let header = Header { nodes: 1, ..Header::default() };
-        let verdict = |states| check(&Folded { header: header.clone(), states, ..Folded::default() })[0].verdict;
+        let verdict =
+            |states| check(&RunHistory { header: header.clone(), states, ..RunHistory::default() })[0].verdict;
         assert_eq!(verdict(vec![state(&[])]), Verdict::Valid);
         assert_eq!(verdict(vec![state(&["tokligence_requests_in_flight 1"])]), Verdict::Invalid);
         assert_eq!(verdict(vec![]), Verdict::Unknown);

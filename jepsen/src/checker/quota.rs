@@ -2,24 +2,24 @@
 //! consumed part of its daily limit, and never exceed that limit.
 
 use super::{Checker, Finding, Verdict};
-use crate::client::ONE_REQUEST;
+use crate::client::PROBE_TOKENS;
 use crate::db::PROMPT_TOKENS;
-use crate::history::{Call, Folded, Op, Quota};
+use crate::history::{Call, Op, Quota, RunHistory};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const CHECKER: Checker =
     Checker { name: "quota", claim: "limit - left = what the rows charge, and never above the limit", check };
 
-fn check(history: &Folded) -> Vec<Finding> {
-    history.quotas.iter().map(|quota| of_key(history, quota)).collect()
+fn check(history: &RunHistory) -> Vec<Finding> {
+    history.quotas.iter().map(|quota| check_quota(history, quota)).collect()
 }
 
-fn of_key(history: &Folded, quota: &Quota) -> Finding {
+fn check_quota(history: &RunHistory, quota: &Quota) -> Finding {
     let Quota { key, keys, limit, left, .. } = quota;
     let price = quota.price.max(1);
     let rows = history.rows.iter().filter(|row| keys.contains(&row.key_id));
     let charged = rows.map(|row| row.charged_tokens).sum::<u64>() * price;
-    let beyond = beyond(history, keys) * price;
+    let beyond = excess_tokens(history, keys) * price;
     // A journal record that is lost in a power failure is charged but has no usage record for its key. If a full disk
     // blocks a record, the usage record charges the full amount while the ledger has the actual amount.
     let failed = history.journals_failed();
@@ -27,7 +27,7 @@ fn of_key(history: &Folded, quota: &Quota) -> Finding {
         _ if failed => (true, format!("{left:?} are left; not judged, since disks have failed")),
         Some(left) => ((*limit..=limit + beyond).contains(&(charged + left)), format!("{left} are left")),
         None => {
-            let one = ONE_REQUEST * price;
+            let one = PROBE_TOKENS * price;
             (charged <= limit + beyond && limit.saturating_sub(charged) < one, format!("less than {one} are left"))
         }
     };
@@ -45,18 +45,18 @@ fn of_key(history: &Folded, quota: &Quota) -> Finding {
 /// This happens if the upstream reports more, or if it reports nothing and the gateway counts the tokens itself. The
 /// usage records contain the full amount. The ledger contains only what the node could report before it died, and
 /// cannot reject requests because of the excess.
-fn beyond(history: &Folded, keys: &[String]) -> u64 {
+fn excess_tokens(history: &RunHistory, keys: &[String]) -> u64 {
     let mut rows: BTreeMap<&str, u64> = BTreeMap::new();
     for row in history.rows.iter().filter(|row| keys.contains(&row.key_id)) {
         // All attempts of a request share the part of the ID before the dot.
         *rows.entry(row.request_id.split('.').next().unwrap_or_default()).or_default() += row.charged_tokens;
     }
     let untold: BTreeSet<u64> =
-        history.arrivals.iter().filter(|(_, one)| !one.tells_usage()).filter_map(|(_, one)| one.op).collect();
+        history.arrivals.iter().filter(|(_, one)| !one.has_usage()).filter_map(|(_, one)| one.op).collect();
     let of_op = |op: &Op| {
         let Call::Chat(chat) = &op.call else { return 0 };
         let cap = PROMPT_TOKENS + chat.max_tokens;
-        match op.answer() {
+        match op.response() {
             _ if !keys.contains(&chat.key) => 0,
             Some(answer) => rows.get(answer.request_id.as_str()).map_or(0, |charged| charged.saturating_sub(cap)),
             // The request's usage record cannot be identified. The charge never exceeds ten times the cap.
@@ -77,7 +77,7 @@ mod tests {
         let verdict = |charged_tokens, left| {
             let rows = vec![Row { key_id: "k".into(), charged_tokens, ..Row::default() }];
             let quota = Quota { key: "k".into(), keys: vec!["k".into()], limit: 100, left, ..Quota::default() };
-            check(&Folded { rows, quotas: vec![quota], ..Folded::default() })[0].verdict
+            check(&RunHistory { rows, quotas: vec![quota], ..RunHistory::default() })[0].verdict
         };
         assert_eq!(verdict(80, None), Verdict::Valid);
         assert_eq!(verdict(75, None), Verdict::Invalid);
@@ -95,7 +95,7 @@ mod tests {
             let keys = vec!["a".into(), "b".into()];
             let quota = Quota { key: "team t".into(), keys, limit: 100, left: Some(left), ..Quota::default() };
             let rows = vec![row("a"), row("b"), row("other")];
-            check(&Folded { rows, quotas: vec![quota], ..Folded::default() })[0].verdict
+            check(&RunHistory { rows, quotas: vec![quota], ..RunHistory::default() })[0].verdict
         };
         assert_eq!(verdict(40), Verdict::Valid);
         assert_eq!(verdict(70), Verdict::Invalid);

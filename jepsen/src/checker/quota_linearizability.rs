@@ -6,13 +6,13 @@
 //! valid if too few tokens would remain with all uncertain requests and no uncertain refills. A grant is valid if
 //! enough tokens would remain in the opposite case.
 
-use super::linearizability::{Found, Span, search};
+use super::linearizability::{SearchResult, Span, search};
 use super::{Checker, Finding, Verdict};
-use crate::client::{PURSE, PURSE_TAKE};
-use crate::history::{Call, Folded, Op, Outcome};
+use crate::client::{PURSE_REQUEST_TOKENS, PURSE_TOKENS};
+use crate::history::{Call, Op, Outcome, RunHistory};
 use std::collections::BTreeMap;
 
-const REFUSED: &str = "429 insufficient_quota";
+const QUOTA_EXCEEDED: &str = "429 insufficient_quota";
 const NOT_SENT: &str = "not connected";
 
 pub(super) const CHECKER: Checker =
@@ -27,18 +27,18 @@ enum Effect {
     Refill(i64),
 }
 
-const TAKE: i64 = PURSE_TAKE.cast_signed();
+const REQUEST_TOKENS: i64 = PURSE_REQUEST_TOKENS.cast_signed();
 
 /// Applies an effect to the balance. `left` is the balance if no uncertain operation took effect.
 fn step(left: &i64, effect: &Effect) -> Option<i64> {
     match *effect {
-        Effect::Take(unsure) => (left + unsure >= TAKE).then_some(left - TAKE),
-        Effect::Refuse(unsure) => (left - unsure < TAKE).then_some(*left),
+        Effect::Take(unsure) => (left + unsure >= REQUEST_TOKENS).then_some(left - REQUEST_TOKENS),
+        Effect::Refuse(unsure) => (left - unsure < REQUEST_TOKENS).then_some(*left),
         Effect::Refill(tokens) => Some(left + tokens),
     }
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut purses: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in &history.ops {
         let key = match &op.call {
@@ -60,26 +60,26 @@ fn check(history: &Folded) -> Vec<Finding> {
         searched += spans.len();
         refused += spans.iter().filter(|span| matches!(span.effect, Effect::Refuse(_))).count();
         granted += spans.iter().filter(|span| matches!(span.effect, Effect::Take(_))).count();
-        match search(PURSE.cast_signed(), &spans, step) {
-            Found::Linearizable => {}
-            Found::TooMany => {
+        match search(PURSE_TOKENS.cast_signed(), &spans, step) {
+            SearchResult::Linearizable => {}
+            SearchResult::TooMany => {
                 return vec![Finding::new("purse", Verdict::Unknown, format!("{key}: too many to search"))];
             }
-            Found::Broken(op) => {
+            SearchResult::Broken(op) => {
                 let node = history.op(op).map_or(0, |op| op.node);
                 problems.push(format!("{key}: operation {op} on node {node} fits no order"));
             }
         }
     }
     let said = format!("{} purses, {searched} operations: {granted} granted, {refused} refused", purses.len());
-    vec![Finding::unless("purse", &problems, said)]
+    vec![Finding::from_problems("purse", &problems, said)]
 }
 
 fn spans(ops: &[&Op]) -> Vec<Span<Effect>> {
     let tokens = |op: &Op| match (&op.call, &op.outcome) {
         (Call::Refill { tokens, .. }, Outcome::Unknown(_)) => tokens.cast_signed(),
-        (Call::Chat(_), Outcome::Fail(why)) if why == REFUSED || why == NOT_SENT => 0,
-        (Call::Chat(_), Outcome::Fail(_) | Outcome::Unknown(_)) => -TAKE,
+        (Call::Chat(_), Outcome::Fail(why)) if why == QUOTA_EXCEEDED || why == NOT_SENT => 0,
+        (Call::Chat(_), Outcome::Fail(_) | Outcome::Unknown(_)) => -REQUEST_TOKENS,
         _ => 0,
     };
     let unsure: Vec<(u64, i64)> = ops.iter().map(|op| (op.invoked_us, tokens(op))).filter(|(_, it)| *it != 0).collect();
@@ -91,7 +91,7 @@ fn spans(ops: &[&Op]) -> Vec<Span<Effect>> {
     let span = |op: &&Op| {
         let effect = match (&op.call, &op.outcome) {
             (Call::Chat(_), Outcome::Ok(_)) => Effect::Take(before(op, 1)),
-            (Call::Chat(_), Outcome::Fail(why)) if why == REFUSED => Effect::Refuse(before(op, -1)),
+            (Call::Chat(_), Outcome::Fail(why)) if why == QUOTA_EXCEEDED => Effect::Refuse(before(op, -1)),
             (Call::Refill { tokens, .. }, Outcome::Ok(_)) => Effect::Refill(tokens.cast_signed()),
             _ => return None,
         };
@@ -103,7 +103,7 @@ fn spans(ops: &[&Op]) -> Vec<Span<Effect>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Chat, Header, Value};
+    use crate::history::{Chat, ChatResponse, Header, Value};
 
     fn verdict(outcomes: &[Outcome]) -> Verdict {
         let chat = Chat { key: "p".into(), ..Chat::default() };
@@ -116,14 +116,15 @@ mod tests {
             outcome: outcome.clone(),
         };
         let header = Header { purses: vec!["p".into()], ..Header::default() };
-        check(&Folded { header, ops: outcomes.iter().enumerate().map(op).collect(), ..Folded::default() })[0].verdict
+        check(&RunHistory { header, ops: outcomes.iter().enumerate().map(op).collect(), ..RunHistory::default() })[0]
+            .verdict
     }
 
     #[test]
     fn an_excess_grant_and_a_premature_rejection_are_invalid() {
-        let granted = Outcome::Ok(Value::Chat(Answer::default()));
-        let refused = Outcome::Fail(REFUSED.into());
-        let full = usize::try_from(PURSE / PURSE_TAKE).unwrap();
+        let granted = Outcome::Ok(Value::Chat(ChatResponse::default()));
+        let refused = Outcome::Fail(QUOTA_EXCEEDED.into());
+        let full = usize::try_from(PURSE_TOKENS / PURSE_REQUEST_TOKENS).unwrap();
         let mut outcomes = vec![granted.clone(); full];
         outcomes.push(refused.clone());
         assert_eq!(verdict(&outcomes), Verdict::Valid);

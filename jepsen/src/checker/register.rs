@@ -7,9 +7,9 @@
 //! Each limit of a pool has a separate history. A rejected compare-and-set is not judged, because a change to the
 //! pool's other limit is a valid reason for the rejection.
 
-use super::linearizability::{Found, Span, explains, search};
+use super::linearizability::{SearchResult, Span, is_linearization, search};
 use super::{Checker, Finding, Verdict};
-use crate::history::{Call, Folded, Op, Outcome, Register, Value};
+use crate::history::{Call, Op, Outcome, Register, RunHistory, Value};
 use std::collections::{BTreeSet, HashSet};
 
 pub(super) const CHECKER: Checker =
@@ -25,12 +25,12 @@ enum Effect {
 
 /// The effect of an operation, and the version in its response.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct VersionedEffect {
     effect: Effect,
     version: Option<u64>,
 }
 
-fn step(value: &u64, known: &Known) -> Option<u64> {
+fn step(value: &u64, known: &VersionedEffect) -> Option<u64> {
     match known.effect {
         Effect::Write(new) => Some(new),
         Effect::Read(read) => (read == *value).then_some(read),
@@ -39,14 +39,14 @@ fn step(value: &u64, known: &Known) -> Option<u64> {
 }
 
 /// Returns whether every response has a version and the version order is a valid linearization.
-fn in_order_of_versions(initial: u64, spans: &[Span<Known>]) -> bool {
-    let mut order: Vec<&Span<Known>> = spans.iter().collect();
+fn is_version_order_valid(initial: u64, spans: &[Span<VersionedEffect>]) -> bool {
+    let mut order: Vec<&Span<VersionedEffect>> = spans.iter().collect();
     // A write comes before the reads that saw its version.
     order.sort_by_key(|span| (span.effect.version, matches!(span.effect.effect, Effect::Read(_)), span.from_us));
-    spans.iter().all(|span| span.effect.version.is_some()) && explains(initial, &order, step)
+    spans.iter().all(|span| span.effect.version.is_some()) && is_linearization(initial, &order, step)
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut findings = Vec::new();
     for register in registers(history) {
         let spans = spans(history, register);
@@ -55,14 +55,14 @@ fn check(history: &Folded) -> Vec<Finding> {
         let name = format!("register {} {}", register.pool, register.field);
         let unknown = spans.iter().filter(|span| span.to_us.is_none()).count();
         let counted = format!("{} operations, {unknown} writes of unknown outcome", spans.len());
-        if in_order_of_versions(initial, &spans) {
+        if is_version_order_valid(initial, &spans) {
             findings.push(Finding::new(name, Verdict::Valid, format!("{counted}; in the order of the log")));
             continue;
         }
         findings.push(match search(initial, &spans, step) {
-            Found::Linearizable => Finding::new(name, Verdict::Valid, format!("{counted}; an order was found")),
-            Found::TooMany => Finding::new(name, Verdict::Unknown, format!("{counted}: too many to search")),
-            Found::Broken(op) => {
+            SearchResult::Linearizable => Finding::new(name, Verdict::Valid, format!("{counted}; an order was found")),
+            SearchResult::TooMany => Finding::new(name, Verdict::Unknown, format!("{counted}: too many to search")),
+            SearchResult::Broken(op) => {
                 let node = history.op(op).map_or(0, |op| op.node);
                 let said = format!("{counted}; operation {op} on node {node} fits no order");
                 Finding::new(name, Verdict::Invalid, said)
@@ -72,8 +72,8 @@ fn check(history: &Folded) -> Vec<Finding> {
     findings
 }
 
-fn registers(history: &Folded) -> BTreeSet<&Register> {
-    fn of(op: &Op) -> Option<&Register> {
+fn registers(history: &RunHistory) -> BTreeSet<&Register> {
+    fn op_register(op: &Op) -> Option<&Register> {
         match &op.call {
             Call::SetLimit { register, .. } | Call::SwapLimit { register, .. } | Call::GetLimit { register } => {
                 Some(register)
@@ -81,13 +81,13 @@ fn registers(history: &Folded) -> BTreeSet<&Register> {
             Call::Chat(_) | Call::Refill { .. } | Call::CreateKey { .. } | Call::RevokeKey { .. } => None,
         }
     }
-    history.ops.iter().filter_map(of).collect()
+    history.ops.iter().filter_map(op_register).collect()
 }
 
-fn spans(history: &Folded, register: &Register) -> Vec<Span<Known>> {
+fn spans(history: &RunHistory, register: &Register) -> Vec<Span<VersionedEffect>> {
     let span = |op: &Op| {
-        let known = |effect, version| (Known { effect, version }, op.ended_us);
-        let unknown = |effect| (Known { effect, version: None }, None);
+        let known = |effect, version| (VersionedEffect { effect, version }, op.ended_us);
+        let unknown = |effect| (VersionedEffect { effect, version: None }, None);
         let (effect, to_us) = match (&op.call, &op.outcome) {
             (Call::SetLimit { register: name, value }, outcome) if name == register => match outcome {
                 Outcome::Ok(Value::Written { version }) => known(Effect::Write(*value), Some(*version)),
@@ -108,12 +108,12 @@ fn spans(history: &Folded, register: &Register) -> Vec<Span<Known>> {
         };
         Some(Span { id: op.id, effect, from_us: op.invoked_us, to_us })
     };
-    observed(history.ops.iter().filter_map(span).collect())
+    drop_unobserved_writes(history.ops.iter().filter_map(span).collect())
 }
 
 /// Removes writes with an unknown outcome whose value was never observed. Such writes can be treated as never having
 /// happened, and each open write doubles the number of configurations.
-fn observed(spans: Vec<Span<Known>>) -> Vec<Span<Known>> {
+fn drop_unobserved_writes(spans: Vec<Span<VersionedEffect>>) -> Vec<Span<VersionedEffect>> {
     let seen: HashSet<u64> = spans
         .iter()
         .filter_map(|span| match span.effect.effect {
@@ -121,7 +121,7 @@ fn observed(spans: Vec<Span<Known>>) -> Vec<Span<Known>> {
             Effect::Write(_) => None,
         })
         .collect();
-    let may_matter = |span: &Span<Known>| match span.effect.effect {
+    let may_matter = |span: &Span<VersionedEffect>| match span.effect.effect {
         Effect::Write(value) | Effect::Swap(_, value) => span.to_us.is_some() || seen.contains(&value),
         Effect::Read(_) => true,
     };
@@ -132,55 +132,57 @@ fn observed(spans: Vec<Span<Known>>) -> Vec<Span<Known>> {
 mod tests {
     use super::*;
 
-    fn span(id: u64, effect: Effect, from_us: u64, to_us: impl Into<Option<u64>>) -> Span<Known> {
-        Span { id, effect: Known { effect, version: None }, from_us, to_us: to_us.into() }
+    fn span(id: u64, effect: Effect, from_us: u64, to_us: impl Into<Option<u64>>) -> Span<VersionedEffect> {
+        Span { id, effect: VersionedEffect { effect, version: None }, from_us, to_us: to_us.into() }
     }
 
-    fn search(initial: u64, spans: &[Span<Known>]) -> Found {
+    fn search(initial: u64, spans: &[Span<VersionedEffect>]) -> SearchResult {
         super::search(initial, spans, step)
     }
 
     #[test]
     fn a_stale_read_is_invalid_and_a_concurrent_read_is_valid() {
         let write = span(1, Effect::Write(5), 10, 20);
-        assert_eq!(search(0, &[write, span(2, Effect::Read(0), 30, 40)]), Found::Broken(2));
-        assert_eq!(search(0, &[write, span(2, Effect::Read(0), 15, 40)]), Found::Linearizable);
-        assert_eq!(search(0, &[write, span(2, Effect::Read(5), 30, 40)]), Found::Linearizable);
+        assert_eq!(search(0, &[write, span(2, Effect::Read(0), 30, 40)]), SearchResult::Broken(2));
+        assert_eq!(search(0, &[write, span(2, Effect::Read(0), 15, 40)]), SearchResult::Linearizable);
+        assert_eq!(search(0, &[write, span(2, Effect::Read(5), 30, 40)]), SearchResult::Linearizable);
         let back = [write, span(2, Effect::Read(5), 11, 12), span(3, Effect::Read(0), 13, 14)];
-        assert_eq!(search(0, &back), Found::Broken(3));
+        assert_eq!(search(0, &back), SearchResult::Broken(3));
     }
 
     #[test]
     fn a_write_of_unknown_outcome_may_happen_late_or_never_but_not_twice() {
         let unknown = span(1, Effect::Write(5), 10, None);
         let never = [unknown, span(2, Effect::Read(0), 30, 40)];
-        assert_eq!(search(0, &never), Found::Linearizable);
+        assert_eq!(search(0, &never), SearchResult::Linearizable);
         let late = [unknown, span(2, Effect::Read(0), 30, 40), span(3, Effect::Read(5), 50, 60)];
-        assert_eq!(search(0, &late), Found::Linearizable);
+        assert_eq!(search(0, &late), SearchResult::Linearizable);
         let back = [unknown, span(2, Effect::Read(5), 30, 40), span(3, Effect::Read(0), 50, 60)];
-        assert_eq!(search(0, &back), Found::Broken(3));
+        assert_eq!(search(0, &back), SearchResult::Broken(3));
     }
 
     #[test]
     fn only_one_of_two_swaps_from_the_same_value_succeeds() {
         let write = span(1, Effect::Write(5), 10, 20);
         let one = span(2, Effect::Swap(5, 6), 30, 50);
-        assert_eq!(search(0, &[write, one, span(3, Effect::Read(6), 60, 70)]), Found::Linearizable);
-        assert_ne!(search(0, &[write, one, span(3, Effect::Swap(5, 7), 31, 51)]), Found::Linearizable);
+        assert_eq!(search(0, &[write, one, span(3, Effect::Read(6), 60, 70)]), SearchResult::Linearizable);
+        assert_ne!(search(0, &[write, one, span(3, Effect::Swap(5, 7), 31, 51)]), SearchResult::Linearizable);
         let lost = [write, span(2, Effect::Swap(5, 6), 30, 40), span(3, Effect::Read(5), 60, 70)];
-        assert_eq!(search(0, &lost), Found::Broken(3));
+        assert_eq!(search(0, &lost), SearchResult::Broken(3));
     }
 
     #[test]
     fn versions_prove_the_order_when_every_reply_has_one() {
-        let with =
-            |version, span: Span<Known>| Span { effect: Known { version: Some(version), ..span.effect }, ..span };
+        let with = |version, span: Span<VersionedEffect>| Span {
+            effect: VersionedEffect { version: Some(version), ..span.effect },
+            ..span
+        };
         let write = with(7, span(1, Effect::Write(5), 10, 40));
         let old = with(3, span(2, Effect::Read(0), 15, 20));
         let new = with(7, span(3, Effect::Read(5), 12, 18));
-        assert!(in_order_of_versions(0, &[write, old]));
+        assert!(is_version_order_valid(0, &[write, old]));
         // The new value was seen before the old one.
-        assert!(!in_order_of_versions(0, &[write, with(3, span(2, Effect::Read(0), 25, 30)), new]));
-        assert!(!in_order_of_versions(0, &[span(1, Effect::Write(5), 10, 40)]));
+        assert!(!is_version_order_valid(0, &[write, with(3, span(2, Effect::Read(0), 25, 30)), new]));
+        assert!(!is_version_order_valid(0, &[span(1, Effect::Write(5), 10, 40)]));
     }
 }

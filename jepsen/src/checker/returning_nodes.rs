@@ -5,9 +5,9 @@
 //! measured from its first response.
 
 use super::{Checker, Finding};
-use crate::history::{Folded, Op, Outcome, Returned};
+use crate::history::{Op, Outcome, ReturnedNode, RunHistory};
 
-const ENDS_WITHIN_US: u64 = 2_000_000;
+const EXIT_DEADLINE_US: u64 = 2_000_000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "returned",
@@ -15,7 +15,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     if history.returned.is_empty() {
         return Vec::new();
     }
@@ -24,13 +24,13 @@ fn check(history: &Folded) -> Vec<Finding> {
     let mut answered = 0;
     let mut served = 0;
     for returned in &history.returned {
-        let answers: Vec<&Op> = history.ops.iter().filter(|op| is_answer(returned, op)).collect();
+        let answers: Vec<&Op> = history.ops.iter().filter(|op| has_responded(returned, op)).collect();
         let Some(first_us) = answers.iter().filter_map(|op| op.ended_us).min() else { continue };
         let took_us = returned.ended_us.saturating_sub(first_us);
         longest_us = longest_us.max(took_us);
         answered += 1;
-        served += answers.iter().filter(|op| op.answer().is_some()).count();
-        if took_us > ENDS_WITHIN_US + history.stall_us {
+        served += answers.iter().filter(|op| op.response().is_some()).count();
+        if took_us > EXIT_DEADLINE_US + history.stall_us {
             problems.push(format!("node {} answered for {:.2} s", returned.node, took_us as f64 / 1e6));
         }
     }
@@ -39,11 +39,11 @@ fn check(history: &Folded) -> Vec<Finding> {
     let said = format!(
         "{count} came back and ended, {answered} of them after an answer, {longest:.2} s later at the most; {served} requests served"
     );
-    vec![Finding::unless("returned", &problems, said)]
+    vec![Finding::from_problems("returned", &problems, said)]
 }
 
 /// Returns whether the returned node responded to the operation. A rejection counts as a response.
-fn is_answer(returned: &Returned, op: &Op) -> bool {
+fn has_responded(returned: &ReturnedNode, op: &Op) -> bool {
     let is_reply = match &op.outcome {
         Outcome::Ok(_) => true,
         Outcome::Fail(why) => why != "not connected",
@@ -64,14 +64,14 @@ mod tests {
         let verdict = |outcome: Outcome, ended_us| {
             let call = Call::Chat(Chat::default());
             let op = Op { id: 1, node: 1, call, invoked_us: 900_000, ended_us: Some(1_000_000), outcome };
-            let returned = vec![Returned { node: 1, reached_us: 500_000, ended_us }];
-            check(&Folded { ops: vec![op], returned, stall_us: 10_000, ..Folded::default() })[0].verdict
+            let returned = vec![ReturnedNode { node: 1, reached_us: 500_000, ended_us }];
+            check(&RunHistory { ops: vec![op], returned, stall_us: 10_000, ..RunHistory::default() })[0].verdict
         };
         let refused = || Outcome::Fail("503 unavailable".into());
         assert_eq!(verdict(refused(), 3_010_000), Verdict::Valid);
         assert_eq!(verdict(refused(), 3_010_001), Verdict::Invalid);
         // The node was still starting.
         assert_eq!(verdict(Outcome::Fail("not connected".into()), 9_000_000), Verdict::Valid);
-        assert!(check(&Folded::default()).is_empty());
+        assert!(check(&RunHistory::default()).is_empty());
     }
 }

@@ -5,13 +5,13 @@
 //! the revocation.
 
 use super::{Checker, Finding};
-use crate::history::{Call, Folded, Op, Outcome};
+use crate::history::{Call, Op, Outcome, RunHistory};
 use std::collections::BTreeMap;
 
 /// The time within which every node must reject a revoked key if there is no fault. The machine's stall is added to
 /// this time.
-const HEARD_US: u64 = 2_000_000;
-const REFUSED: &str = "401 invalid_api_key";
+const PROPAGATION_US: u64 = 2_000_000;
+const INVALID_KEY: &str = "401 invalid_api_key";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "revocation",
@@ -19,7 +19,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut uses: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     let mut revoked: BTreeMap<&str, &Op> = BTreeMap::new();
     for op in &history.ops {
@@ -38,8 +38,8 @@ fn check(history: &Folded) -> Vec<Finding> {
         let Some(acknowledged_us) = revocation.ended_us else { continue };
         let mut refused_us: BTreeMap<u64, u64> = BTreeMap::new();
         for op in uses.get(key).into_iter().flatten() {
-            let served = op.answer().is_some();
-            if op.outcome == Outcome::Fail(REFUSED.to_owned()) {
+            let served = op.response().is_some();
+            if op.outcome == Outcome::Fail(INVALID_KEY.to_owned()) {
                 refused_us.entry(op.node).or_insert(op.ended_us.unwrap_or(u64::MAX));
             } else if served && refused_us.get(&op.node).is_some_and(|at_us| *at_us < op.invoked_us) {
                 problems.push(format!("operation {} was served by node {}, which had refused {key}", op.id, op.node));
@@ -49,7 +49,9 @@ fn check(history: &Folded) -> Vec<Finding> {
                 if op.node == revocation.node {
                     let id = op.id;
                     problems.push(format!("operation {id} was served by node {}, which had revoked {key}", op.node));
-                } else if lag_us > HEARD_US + history.stall_us && history.in_calm(acknowledged_us, op.invoked_us) {
+                } else if lag_us > PROPAGATION_US + history.stall_us
+                    && history.is_fault_free(acknowledged_us, op.invoked_us)
+                {
                     problems.push(format!(
                         "operation {} was served {} ms after {key} was revoked",
                         op.id,
@@ -60,14 +62,14 @@ fn check(history: &Folded) -> Vec<Finding> {
         }
     }
     let said = format!("{} keys revoked; served last {:.1} ms after", revoked.len(), longest_us as f64 / 1e3);
-    vec![Finding::unless("revocation", &problems, said)]
+    vec![Finding::from_problems("revocation", &problems, said)]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checker::Verdict;
-    use crate::history::{Answer, Chat, Value};
+    use crate::history::{Chat, ChatResponse, Value};
 
     fn op(id: u64, node: u64, call: Call, (from_us, to_us): (u64, u64), outcome: Outcome) -> Op {
         Op { id, node, call, invoked_us: from_us, ended_us: Some(to_us), outcome }
@@ -82,14 +84,15 @@ mod tests {
             output_tokens: 1,
             ..Chat::default()
         };
-        let served = if served { Outcome::Ok(Value::Chat(Answer::default())) } else { Outcome::Fail(REFUSED.into()) };
+        let served =
+            if served { Outcome::Ok(Value::Chat(ChatResponse::default())) } else { Outcome::Fail(INVALID_KEY.into()) };
         op(id, node, Call::Chat(chat), at, served)
     }
 
     fn verdict(uses: Vec<Op>) -> Verdict {
         let revoke = op(1, 1, Call::RevokeKey { key: "k".into() }, (100, 200), Outcome::Ok(Value::Set));
         let ops = std::iter::once(revoke).chain(uses).collect();
-        check(&Folded { ops, ..Folded::default() })[0].verdict
+        check(&RunHistory { ops, ..RunHistory::default() })[0].verdict
     }
 
     #[test]

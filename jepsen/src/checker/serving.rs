@@ -5,7 +5,7 @@
 //! rejects every request violates no limit.
 
 use super::{Checker, Finding};
-use crate::history::{AFTERWARDS, Call, Folded, Op};
+use crate::history::{Call, FINAL_STAGE, Op, RunHistory};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "serving",
@@ -13,8 +13,8 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
-    let Some(after_us) = history.stage_us(AFTERWARDS) else { return Vec::new() };
+fn check(history: &RunHistory) -> Vec<Finding> {
+    let Some(after_us) = history.stage_us(FINAL_STAGE) else { return Vec::new() };
     let mut served = 0;
     let mut problems = Vec::new();
     for pool in &history.header.pools {
@@ -22,24 +22,24 @@ fn check(history: &Folded) -> Vec<Finding> {
         let (before, after): (Vec<&Op>, Vec<&Op>) =
             history.ops.iter().filter(of_pool).partition(|op| op.invoked_us < after_us);
         let Some(last) = after.last().filter(|_| !before.is_empty()) else { continue };
-        if after.iter().any(|op| op.answer().is_some()) {
+        if after.iter().any(|op| op.response().is_some()) {
             served += 1;
         } else {
             problems.push(format!("{} serves nobody: {:?}", pool.name, last.outcome));
         }
     }
-    vec![Finding::unless("serving", &problems, format!("{served} pools serve"))]
+    vec![Finding::from_problems("serving", &problems, format!("{served} pools serve"))]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checker::Verdict;
-    use crate::history::{Answer, Chat, Header, Outcome, Pool, Value};
+    use crate::history::{Chat, ChatResponse, Header, Outcome, Pool, Value};
 
     #[test]
     fn a_pool_that_rejects_a_lone_request_is_detected() {
-        let served = || Outcome::Ok(Value::Chat(Answer::default()));
+        let served = || Outcome::Ok(Value::Chat(ChatResponse::default()));
         let refused = || Outcome::Fail("429 rate_limit_exceeded".into());
         let verdict = |outcomes: Vec<Outcome>| {
             let op = |(id, outcome)| Op {
@@ -53,8 +53,8 @@ mod tests {
             };
             let header = Header { pools: vec![Pool { name: "m".into(), ..Pool::default() }], ..Header::default() };
             let ops = outcomes.into_iter().enumerate().map(op).collect();
-            let stages = vec![(5, AFTERWARDS.to_owned())];
-            check(&Folded { header, ops, stages, ..Folded::default() })[0].verdict
+            let stages = vec![(5, FINAL_STAGE.to_owned())];
+            check(&RunHistory { header, ops, stages, ..RunHistory::default() })[0].verdict
         };
         assert_eq!(verdict(vec![served(), refused(), served()]), Verdict::Valid);
         assert_eq!(verdict(vec![served(), refused(), refused()]), Verdict::Invalid);

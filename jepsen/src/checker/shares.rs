@@ -7,22 +7,22 @@
 //!
 //! Requests to a node that is affected by a fault are not expected to succeed and do not count.
 
-use super::slots::{Way, held};
+use super::slots::{BaseLatency, slot_usage};
 use crate::db::PROMPT_TOKENS;
-use crate::history::{Arrival, Call, Chat, Folded, Limits, Op};
+use crate::history::{Arrival, Call, Chat, Limits, Op, RunHistory};
 use serde::Serialize;
 use std::collections::HashMap;
 
 /// The delay above which a request is considered to be waiting for capacity rather than for the machine.
-const WAITS_US: u64 = 100_000;
+const WAIT_THRESHOLD_US: u64 = 100_000;
 /// The longest gap between two waiting requests for which the bucket retains the tokens that it gains in between.
-const SAVED_US: u64 = 1_000_000;
+const DEMAND_GAP_US_MAX: u64 = 1_000_000;
 /// The time for which a slot may legitimately be idle between a response and the same clients' next request.
-const TURN_US: u64 = 100_000;
-/// The shortest window in which a share can be measured to within 5%. `FEWEST` is the equivalent minimum number of
+const SLOT_TURNAROUND_US: u64 = 100_000;
+/// The shortest window in which a share can be measured to within 5%. `URGENT_REQUESTS_MIN` is the equivalent minimum number of
 /// urgent requests.
-const SHORTEST_US: u64 = 4_000_000;
-const FEWEST: usize = 20;
+const WINDOW_US_MIN: u64 = 4_000_000;
+const URGENT_REQUESTS_MIN: usize = 20;
 /// The resource that a limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -44,7 +44,7 @@ impl Kind {
 
 /// A number of units that were in use during a time span. For rate limits, the span is a single instant.
 #[derive(Clone, Copy, Debug)]
-struct Taken {
+struct UsageSpan {
     from_us: u64,
     to_us: u64,
     units: u64,
@@ -52,75 +52,80 @@ struct Taken {
 
 /// A limit, its usage, and the periods in which demand exceeded it.
 #[derive(Debug)]
-pub(super) struct Measured {
+pub(super) struct LimitUsage {
     pub(super) name: String,
     pub(super) kind: Kind,
     /// The limit, in units per second or in slots.
     limit: u64,
     /// The usage, as sorted, non-overlapping spans.
-    taken: Vec<Taken>,
+    taken: Vec<UsageSpan>,
     /// The periods of excess demand, as sorted, non-overlapping spans.
     wanted: Vec<(u64, u64)>,
     /// The start time of each urgent request. Empty for other kinds.
     asked: Vec<u64>,
-    way: Way,
+    way: BaseLatency,
 }
 
-impl Measured {
+impl LimitUsage {
     /// Measures every contended limit, and also its urgent requests if they are mixed with other priorities.
-    pub(super) fn all(history: &Folded) -> Vec<Self> {
+    pub(super) fn measure_all(history: &RunHistory) -> Vec<Self> {
         let arrived: HashMap<u64, u64> =
             history.arrivals.iter().filter_map(|(at_us, arrival)| Some((arrival.op?, *at_us))).collect();
-        let way = Way::of(history);
+        let way = BaseLatency::from_history(history);
         let mut all = Vec::new();
         for limits in history.limits().iter().filter(|limits| limits.is_contended) {
-            let asking = Asking::of(history, limits, &arrived);
+            let asking = Demand::from_history(history, limits, &arrived);
             for (kind, limit) in [
                 (Kind::Requests, limits.requests.per_sec),
                 (Kind::Tokens, limits.tokens.per_sec),
                 (Kind::Slots, limits.concurrent),
             ] {
                 if limit > 0 {
-                    all.push(Self::of(history, limits, (kind, limit), (&asking, &way)));
+                    all.push(Self::measure(history, limits, (kind, limit), (&asking, &way)));
                 }
             }
-            all.extend(Self::urgent(limits, &asking));
+            all.extend(Self::measure_urgent(limits, &asking));
         }
         all
     }
 
-    fn of(
-        history: &Folded,
+    fn measure(
+        history: &RunHistory,
         limits: &Limits<'_>,
         (kind, limit): (Kind, u64),
-        (asking, way): (&Asking<'_>, &Way),
+        (asking, way): (&Demand<'_>, &BaseLatency),
     ) -> Self {
-        let arrivals = history.arrivals.iter().filter(|(at_us, one)| history.counts(limits, one, (*at_us, *at_us)));
+        let arrivals =
+            history.arrivals.iter().filter(|(at_us, one)| history.counts_toward(limits, one, (*at_us, *at_us)));
         let (taken, gap_us) = match kind {
             Kind::Slots => {
-                let held = held(history, way, limit, arrivals);
+                let held = slot_usage(history, way, limit, arrivals);
                 (
-                    held.iter().map(|one| Taken { from_us: one.from_us, to_us: one.to_us, units: one.slots }).collect(),
-                    TURN_US,
+                    held.iter()
+                        .map(|one| UsageSpan { from_us: one.from_us, to_us: one.to_us, units: one.slots })
+                        .collect(),
+                    SLOT_TURNAROUND_US,
                 )
             }
             _ => {
                 let units = |one: &Arrival| if kind == Kind::Tokens { one.tokens(PROMPT_TOKENS) } else { 1 };
-                let taken = |(at_us, one): &(u64, Arrival)| Taken { from_us: *at_us, to_us: *at_us, units: units(one) };
-                (arrivals.map(taken).collect(), SAVED_US)
+                let taken =
+                    |(at_us, one): &(u64, Arrival)| UsageSpan { from_us: *at_us, to_us: *at_us, units: units(one) };
+                (arrivals.map(taken).collect(), DEMAND_GAP_US_MAX)
             }
         };
-        let wanted = merged(asking.waits.clone(), gap_us);
+        let wanted = merge_spans(asking.waits.clone(), gap_us);
         Self { name: limits.name.clone(), kind, limit, taken, wanted, asked: Vec::new(), way: way.clone() }
     }
 
-    fn urgent(limits: &Limits<'_>, asking: &Asking<'_>) -> Option<Self> {
+    fn measure_urgent(limits: &Limits<'_>, asking: &Demand<'_>) -> Option<Self> {
         let urgent: Vec<_> = asking.ops.iter().filter(|(_, chat)| chat.priority == 0).collect();
         if urgent.is_empty() || urgent.len() == asking.ops.len() {
             return None;
         }
-        let served = urgent.iter().filter(|(op, _)| op.answer().is_some());
-        let taken = served.map(|(op, _)| Taken { from_us: op.invoked_us, to_us: op.invoked_us, units: 1 }).collect();
+        let served = urgent.iter().filter(|(op, _)| op.response().is_some());
+        let taken =
+            served.map(|(op, _)| UsageSpan { from_us: op.invoked_us, to_us: op.invoked_us, units: 1 }).collect();
         let asked = urgent.iter().map(|(op, _)| op.invoked_us).collect();
         Some(Self {
             name: limits.name.clone(),
@@ -129,7 +134,7 @@ impl Measured {
             taken,
             wanted: Vec::new(),
             asked,
-            way: Way::default(),
+            way: BaseLatency::default(),
         })
     }
 
@@ -138,26 +143,27 @@ impl Measured {
     pub(super) fn percent(&self, (from_us, to_us): (u64, u64), off_us: u64) -> Option<f64> {
         if self.kind == Kind::Urgent {
             let asked = self.asked.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
-            return (asked >= FEWEST).then(|| 100.0 * self.served(from_us, to_us) / asked as f64);
+            return (asked >= URGENT_REQUESTS_MIN).then(|| 100.0 * self.served_amount(from_us, to_us) / asked as f64);
         }
         let clipped = self.wanted.iter().map(|(from, to)| (from_us.max(*from), to_us.min(*to)));
         let spans: Vec<(u64, u64)> = clipped.filter(|(from, to)| from < to).collect();
         let wanted_us: u64 = spans.iter().map(|(from, to)| to - from).sum();
         let counted_us = wanted_us.saturating_sub(off_us);
         // A window with intermittent demand carries less information than its length suggests.
-        if counted_us < SHORTEST_US || wanted_us * 10 < (to_us - from_us) * 8 {
+        if counted_us < WINDOW_US_MIN || wanted_us * 10 < (to_us - from_us) * 8 {
             return None;
         }
-        if self.kind == Kind::Slots && !self.way.is_short(from_us, to_us) {
+        if self.kind == Kind::Slots && !self.way.is_low(from_us, to_us) {
             return None;
         }
-        let served = spans.iter().map(|(from, to)| self.served(*from, *to)).fold(0.0, |sum, served| sum + served);
+        let served =
+            spans.iter().map(|(from, to)| self.served_amount(*from, *to)).fold(0.0, |sum, served| sum + served);
         Some(100.0 * served / (self.limit as f64 * counted_us as f64 / 1e6))
     }
 
     /// Returns the size of the largest request as a percentage of the window's allowance. Whether that request arrives
     /// just before or just after the end of the window is a matter of chance.
-    pub(super) fn largest(&self, (from_us, to_us): (u64, u64)) -> f64 {
+    pub(super) fn largest_request_percent(&self, (from_us, to_us): (u64, u64)) -> f64 {
         if !matches!(self.kind, Kind::Requests | Kind::Tokens) {
             return 0.0;
         }
@@ -168,10 +174,10 @@ impl Measured {
     }
 
     /// Returns the amount served between two times, in units or in slot-seconds.
-    fn served(&self, from_us: u64, to_us: u64) -> f64 {
+    fn served_amount(&self, from_us: u64, to_us: u64) -> f64 {
         let first = self.taken.partition_point(|taken| taken.to_us < from_us);
         let within = self.taken[first..].iter().take_while(|taken| taken.from_us < to_us);
-        let amount = |taken: &Taken| match self.kind {
+        let amount = |taken: &UsageSpan| match self.kind {
             Kind::Slots => {
                 let held_us = taken.to_us.min(to_us).saturating_sub(taken.from_us.max(from_us));
                 taken.units as f64 * held_us as f64 / 1e6
@@ -183,25 +189,25 @@ impl Measured {
 }
 
 /// The client demand for a limit on nodes that were able to serve it.
-struct Asking<'a> {
+struct Demand<'a> {
     ops: Vec<(&'a Op, &'a Chat)>,
     /// The start and end of the wait of each request that was not served immediately.
     waits: Vec<(u64, u64)>,
 }
 
-impl<'a> Asking<'a> {
-    fn of(history: &'a Folded, limits: &Limits<'_>, arrived: &HashMap<u64, u64>) -> Self {
+impl<'a> Demand<'a> {
+    fn from_history(history: &'a RunHistory, limits: &Limits<'_>, arrived: &HashMap<u64, u64>) -> Self {
         let mut ops = Vec::new();
         let mut waits = Vec::new();
         let until_us = history.stage_us("mend").unwrap_or(u64::MAX);
         for op in history.ops.iter().take_while(|op| op.invoked_us < until_us) {
             let (Call::Chat(chat), Some(ended_us)) = (&op.call, op.ended_us) else { continue };
-            if !limits.count_chat(chat) || history.had_fault(op.node, op.invoked_us, ended_us) {
+            if !limits.applies_to(chat) || history.had_fault(op.node, op.invoked_us, ended_us) {
                 continue;
             }
             ops.push((op, chat));
             match arrived.get(&op.id) {
-                Some(at_us) if at_us.saturating_sub(op.invoked_us) < WAITS_US => {}
+                Some(at_us) if at_us.saturating_sub(op.invoked_us) < WAIT_THRESHOLD_US => {}
                 Some(at_us) => waits.push((op.invoked_us, *at_us)),
                 None => waits.push((op.invoked_us, ended_us)),
             }
@@ -211,7 +217,7 @@ impl<'a> Asking<'a> {
 }
 
 /// Sorts the spans and merges neighbors that are at most `gap_us` apart.
-fn merged(mut spans: Vec<(u64, u64)>, gap_us: u64) -> Vec<(u64, u64)> {
+fn merge_spans(mut spans: Vec<(u64, u64)>, gap_us: u64) -> Vec<(u64, u64)> {
     spans.sort_unstable();
     let mut merged: Vec<(u64, u64)> = Vec::new();
     for (from_us, to_us) in spans {
@@ -226,40 +232,40 @@ fn merged(mut spans: Vec<(u64, u64)>, gap_us: u64) -> Vec<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Header, Outcome, Pool, Value};
+    use crate::history::{ChatResponse, Header, Outcome, Pool, Value};
 
     const S: u64 = 1_000_000;
     const REFUSED: &str = "429 rate_limit_exceeded";
 
     /// The node and priority of a request, and its time span at the upstream if it arrived there.
-    type Asked = (u64, u8, Option<(u64, u64)>);
+    type TimedRequest = (u64, u8, Option<(u64, u64)>);
 
-    fn history(pool: Pool, calls: &[Asked]) -> Folded {
-        let op = |(id, &(node, priority, at)): (usize, &Asked)| Op {
+    fn history(pool: Pool, calls: &[TimedRequest]) -> RunHistory {
+        let op = |(id, &(node, priority, at)): (usize, &TimedRequest)| Op {
             id: id as u64,
             node,
             call: Call::Chat(Chat { model: "m".into(), priority, ..Chat::default() }),
             invoked_us: at.map_or(id as u64 * S / 2, |(from_us, _)| from_us),
             ended_us: Some(at.map_or(id as u64 * S / 2 + S, |(_, to_us)| to_us)),
-            outcome: at.map_or(Outcome::Fail(REFUSED.into()), |_| Outcome::Ok(Value::Chat(Answer::default()))),
+            outcome: at.map_or(Outcome::Fail(REFUSED.into()), |_| Outcome::Ok(Value::Chat(ChatResponse::default()))),
         };
-        let arrival = |(id, (_, _, at)): (usize, &Asked)| {
+        let arrival = |(id, (_, _, at)): (usize, &TimedRequest)| {
             let (from_us, to_us) = (*at)?;
             let op = Some(id as u64);
             let ended_us = Some(to_us);
             let model = "m".into();
             Some((from_us, Arrival { op, model, ended_us, ..Arrival::default() }))
         };
-        Folded {
+        RunHistory {
             header: Header { pools: vec![Pool { name: "m".into(), is_contended: true, ..pool }], ..Header::default() },
             ops: calls.iter().enumerate().map(op).collect(),
             arrivals: calls.iter().enumerate().filter_map(arrival).collect(),
-            ..Folded::default()
+            ..RunHistory::default()
         }
     }
 
-    fn percent(history: &Folded, kind: Kind, window: (u64, u64)) -> Option<u64> {
-        let all = Measured::all(history);
+    fn percent(history: &RunHistory, kind: Kind, window: (u64, u64)) -> Option<u64> {
+        let all = LimitUsage::measure_all(history);
         let measured = all.iter().find(|measured| measured.kind == kind)?;
         measured.percent(window, 0).map(|percent| percent.round() as u64)
     }

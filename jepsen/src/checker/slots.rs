@@ -10,22 +10,22 @@
 //! connections were never closed and the upstream may still be working.
 
 use crate::db::REQUEST_MS_MAX;
-use crate::history::{Arrival, Folded, POWER_LOSS};
+use crate::history::{Arrival, POWER_LOSS, RunHistory};
 use std::collections::BTreeMap;
 
 /// The time that a reconnected node needs to detect and report completed requests.
-const HEARD_US: u64 = 500_000;
+const REPORT_DELAY_US: u64 = 500_000;
 /// The lease duration, during which a node may still start requests. Ledger time stops while a majority has no power,
 /// so the whole lease remains when the majority returns.
 const LEASE_US: u64 = 2_500_000;
 /// The length of the spans for which request latency is measured.
 const SPAN_US: u64 = 5_000_000;
 /// The latency of unqueued requests above which the machine is too slow for slot usage to be measured.
-const BEHIND_US: u64 = 250_000;
+const LATENCY_US_MAX: u64 = 250_000;
 
 /// The number of slots in use during a time span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct SlotUsage {
     pub(super) from_us: u64,
     pub(super) to_us: u64,
     pub(super) slots: u64,
@@ -33,14 +33,14 @@ pub(super) struct Held {
 
 /// The median latency from client to upstream of requests that did not queue, for each time span.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Way(BTreeMap<u64, u64>);
+pub(super) struct BaseLatency(BTreeMap<u64, u64>);
 
-impl Way {
-    pub(super) fn of(history: &Folded) -> Self {
+impl BaseLatency {
+    pub(super) fn from_history(history: &RunHistory) -> Self {
         let mut all: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
         for (at_us, arrival) in &history.arrivals {
             let Some(op) = arrival.op.and_then(|op| history.op(op)) else { continue };
-            if op.answer().is_some_and(|answer| answer.wait_ms == 0) {
+            if op.response().is_some_and(|answer| answer.wait_ms == 0) {
                 all.entry(at_us / SPAN_US).or_default().push(at_us.saturating_sub(op.invoked_us));
             }
         }
@@ -52,38 +52,41 @@ impl Way {
     }
 
     /// Returns whether the machine kept up with the load between two times.
-    pub(super) fn is_short(&self, from_us: u64, to_us: u64) -> bool {
-        self.0.range(from_us / SPAN_US..=to_us / SPAN_US).all(|(_, way_us)| *way_us <= BEHIND_US)
+    pub(super) fn is_low(&self, from_us: u64, to_us: u64) -> bool {
+        self.0.range(from_us / SPAN_US..=to_us / SPAN_US).all(|(_, way_us)| *way_us <= LATENCY_US_MAX)
     }
 
-    fn at(&self, at_us: u64) -> u64 {
-        self.0.get(&(at_us / SPAN_US)).copied().unwrap_or(0).min(BEHIND_US)
+    fn median_us_at(&self, at_us: u64) -> u64 {
+        self.0.get(&(at_us / SPAN_US)).copied().unwrap_or(0).min(LATENCY_US_MAX)
     }
 }
 
 /// Returns the number of slots in use over time, capped at `slots`.
-pub(super) fn held<'a>(
-    history: &Folded,
-    way: &Way,
+pub(super) fn slot_usage<'a>(
+    history: &RunHistory,
+    way: &BaseLatency,
     slots: u64,
     calls: impl Iterator<Item = &'a (u64, Arrival)>,
-) -> Vec<Held> {
+) -> Vec<SlotUsage> {
     let ends = |(at_us, call): &(u64, Arrival)| {
-        let free_us = free_us(history, call);
-        [(*at_us, 1), (free_us.saturating_add(way.at(free_us) + history.header.distances.slot_turnaround_us()), -1)]
+        let free_us = released_at_us(history, call);
+        [
+            (*at_us, 1),
+            (free_us.saturating_add(way.median_us_at(free_us) + history.header.distances.slot_turnaround_us()), -1),
+        ]
     };
     let mut edges: Vec<(u64, i64)> = calls.flat_map(ends).collect();
     edges.sort_unstable();
     let mut now = 0;
     let between = edges.windows(2).map(|pair| {
         now += pair[0].1;
-        Held { from_us: pair[0].0, to_us: pair[1].0, slots: u64::try_from(now).unwrap_or(0).min(slots) }
+        SlotUsage { from_us: pair[0].0, to_us: pair[1].0, slots: u64::try_from(now).unwrap_or(0).min(slots) }
     });
     between.filter(|held| held.slots > 0 && held.from_us < held.to_us).collect()
 }
 
 /// Returns the earliest time at which the cluster can know that an upstream request has completed.
-fn free_us(history: &Folded, call: &Arrival) -> u64 {
+fn released_at_us(history: &RunHistory, call: &Arrival) -> u64 {
     let ended_us = call.ended_us.unwrap_or(u64::MAX);
     let Some(op) = call.op.and_then(|op| history.op(op)) else { return ended_us };
     let is_lost = |from_us: u64, to_us: u64| from_us <= ended_us && ended_us <= to_us;
@@ -91,8 +94,8 @@ fn free_us(history: &Folded, call: &Arrival) -> u64 {
     let lost = of_node.filter(|fault| is_lost(fault.from_us, fault.to_us.unwrap_or(u64::MAX)));
     let known_us = lost.map(|fault| {
         let after_us = match (fault.nemesis == POWER_LOSS, fault.nodes.len() as u64 > history.header.nodes / 2) {
-            (false, _) => HEARD_US,
-            (true, false) => HEARD_US + REQUEST_MS_MAX * 1_000,
+            (false, _) => REPORT_DELAY_US,
+            (true, false) => REPORT_DELAY_US + REQUEST_MS_MAX * 1_000,
             (true, true) => LEASE_US + REQUEST_MS_MAX * 1_000,
         };
         fault.to_us.unwrap_or(u64::MAX).saturating_add(after_us)
@@ -103,31 +106,31 @@ fn free_us(history: &Folded, call: &Arrival) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Call, Chat, Fault, Op, Outcome, Value};
+    use crate::history::{Call, Chat, ChatResponse, Fault, Op, Outcome, Value};
 
     /// Builds a history with one upstream request per time span. Each belongs to an operation on node 1 that did not
     /// queue and took `way_us` to arrive.
-    fn history(way_us: u64, calls: &[(u64, u64)]) -> Folded {
+    fn history(way_us: u64, calls: &[(u64, u64)]) -> RunHistory {
         let op = |(id, (from_us, to_us)): (usize, &(u64, u64))| Op {
             id: id as u64,
             node: 1,
             call: Call::Chat(Chat::default()),
             invoked_us: from_us - way_us,
             ended_us: Some(*to_us),
-            outcome: Outcome::Ok(Value::Chat(Answer::default())),
+            outcome: Outcome::Ok(Value::Chat(ChatResponse::default())),
         };
         let arrival = |(id, (from_us, to_us)): (usize, &(u64, u64))| {
             (*from_us, Arrival { op: Some(id as u64), ended_us: Some(*to_us), ..Arrival::default() })
         };
-        Folded {
+        RunHistory {
             ops: calls.iter().enumerate().map(op).collect(),
             arrivals: calls.iter().enumerate().map(arrival).collect(),
-            ..Folded::default()
+            ..RunHistory::default()
         }
     }
 
-    fn taken(history: &Folded, slots: u64) -> Vec<(u64, u64, u64)> {
-        let held = held(history, &Way::of(history), slots, history.arrivals.iter());
+    fn taken(history: &RunHistory, slots: u64) -> Vec<(u64, u64, u64)> {
+        let held = slot_usage(history, &BaseLatency::from_history(history), slots, history.arrivals.iter());
         held.into_iter().map(|held| (held.from_us, held.to_us, held.slots)).collect()
     }
 
@@ -140,18 +143,18 @@ mod tests {
     #[test]
     fn a_slot_handover_takes_the_request_transit_time() {
         assert_eq!(taken(&history(5, &[(10, 40)]), 2), [(10, 45, 1)]);
-        let behind = history(BEHIND_US + 1, &[(1_000_000, 2_000_000)]);
-        assert_eq!(taken(&behind, 2), [(1_000_000, 2_000_000 + BEHIND_US, 1)]);
-        assert!(!Way::of(&behind).is_short(0, 3_000_000));
+        let behind = history(LATENCY_US_MAX + 1, &[(1_000_000, 2_000_000)]);
+        assert_eq!(taken(&behind, 2), [(1_000_000, 2_000_000 + LATENCY_US_MAX, 1)]);
+        assert!(!BaseLatency::from_history(&behind).is_low(0, 3_000_000));
     }
 
     #[test]
     fn a_lost_node_keeps_its_slots_until_it_is_back() {
         let mut history = history(0, &[(10, 40)]);
         history.faults = vec![Fault { nodes: vec![1], from_us: 30, to_us: Some(100), ..Fault::default() }];
-        assert_eq!(taken(&history, 2), [(10, 100 + HEARD_US, 1)]);
+        assert_eq!(taken(&history, 2), [(10, 100 + REPORT_DELAY_US, 1)]);
         (history.faults[0].nemesis, history.header.nodes) = (POWER_LOSS.into(), 3);
-        assert_eq!(taken(&history, 2), [(10, 100 + HEARD_US + REQUEST_MS_MAX * 1_000, 1)]);
+        assert_eq!(taken(&history, 2), [(10, 100 + REPORT_DELAY_US + REQUEST_MS_MAX * 1_000, 1)]);
         history.header.nodes = 1;
         assert_eq!(taken(&history, 2), [(10, 100 + LEASE_US + REQUEST_MS_MAX * 1_000, 1)]);
         history.faults[0].nodes = vec![2];

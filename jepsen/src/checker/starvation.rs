@@ -5,12 +5,12 @@
 //! other request that arrived after that point. The times come from the responses, and periods with faults are
 //! excluded.
 
-use super::inversion::served;
+use super::inversion::served_requests;
 use super::{Checker, Finding, Verdict};
 use crate::db::AGING_QUANTUM_MS;
-use crate::history::{Call, Folded, Outcome, Pool};
+use crate::history::{Call, Outcome, Pool, RunHistory};
 
-const REFUSED: &str = "429 rate_limit_exceeded";
+const RATE_LIMITED: &str = "429 rate_limit_exceeded";
 /// The allowance for admissions from slices that nodes have not released yet, and for timing differences between two
 /// machines. The machine's stall is added to the allowance.
 const SLACK_US: u64 = 500_000;
@@ -21,7 +21,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let slack_us = SLACK_US + history.stall_us;
     let mut refused = 0;
     let mut problems = Vec::new();
@@ -29,18 +29,18 @@ fn check(history: &Folded) -> Vec<Finding> {
     let has_queue = |pool: &&Pool| pool.tokens_per_sec + pool.rps + pool.concurrent > 0;
     let pools = history.header.pools.iter().filter(|pool| pool.mode.is_empty()).filter(has_queue);
     for pool in pools {
-        let served = served(history, &pool.name);
+        let served = served_requests(history, &pool.name);
         for op in &history.ops {
             let Call::Chat(chat) = &op.call else { continue };
-            let Some(ended_us) = op.ended_us.filter(|_| op.outcome == Outcome::Fail(REFUSED.to_owned())) else {
+            let Some(ended_us) = op.ended_us.filter(|_| op.outcome == Outcome::Fail(RATE_LIMITED.to_owned())) else {
                 continue;
             };
-            if chat.model != pool.name || chat.priority == 0 || !history.in_calm(op.invoked_us, ended_us) {
+            if chat.model != pool.name || chat.priority == 0 || !history.is_fault_free(op.invoked_us, ended_us) {
                 continue;
             }
             refused += 1;
             let risen_us = op.invoked_us + u64::from(chat.priority - 1) * AGING_QUANTUM_MS * 1_000 + slack_us;
-            let passed = |other: &&super::inversion::Served| {
+            let passed = |other: &&super::inversion::ServedRequest| {
                 other.priority > 0 && other.came_us > risen_us && other.admitted_us + slack_us < ended_us
             };
             let passed = served.iter().filter(passed).count();
@@ -52,13 +52,13 @@ fn check(history: &Folded) -> Vec<Finding> {
     if refused == 0 {
         return vec![Finding::new("starvation", Verdict::Skipped, "nobody waited in vain in calm")];
     }
-    vec![Finding::unless("starvation", &problems, format!("{refused} waited in vain in calm, passed by nobody"))]
+    vec![Finding::from_problems("starvation", &problems, format!("{refused} waited in vain in calm, passed by nobody"))]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Chat, Header, Op, Value};
+    use crate::history::{Chat, ChatResponse, Header, Op, Value};
 
     const S: u64 = 1_000_000;
 
@@ -68,11 +68,11 @@ mod tests {
     }
 
     fn verdict(priority: u8, came_us: u64) -> Verdict {
-        let answer = Answer { admitted_us: came_us, ..Answer::default() };
+        let answer = ChatResponse { admitted_us: came_us, ..ChatResponse::default() };
         let other = op(2, priority, (came_us, came_us + 1), Outcome::Ok(Value::Chat(answer)));
-        let ops = vec![op(1, 9, (S, 5 * S), Outcome::Fail(REFUSED.into())), other];
+        let ops = vec![op(1, 9, (S, 5 * S), Outcome::Fail(RATE_LIMITED.into())), other];
         let header = Header { pools: vec![Pool { name: "m".into(), rps: 1, ..Pool::default() }], ..Header::default() };
-        check(&Folded { header, ops, ..Folded::default() })[0].verdict
+        check(&RunHistory { header, ops, ..RunHistory::default() })[0].verdict
     }
 
     #[test]

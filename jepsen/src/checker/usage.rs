@@ -6,7 +6,7 @@
 
 use super::{Checker, Finding, Verdict};
 use crate::db::PROMPT_TOKENS;
-use crate::history::{Arrival, Folded, Row};
+use crate::history::{Arrival, Row, RunHistory};
 use std::collections::BTreeMap;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -15,18 +15,18 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     if history.arrivals.is_empty() {
         return vec![Finding::new("usage", Verdict::Skipped, "nothing arrived")];
     }
     let rows = rows_by_request(history);
     let arrivals = arrivals_by_operation(history);
-    let mut problems = twice(history);
+    let mut problems = find_duplicates(history);
     let mut acknowledged = 0;
     let mut excused = 0;
     let lost_rows = history.lost_rows();
     for op in &history.ops {
-        let Some(answer) = op.answer() else { continue };
+        let Some(answer) = op.response() else { continue };
         let ended_us = op.ended_us.unwrap_or(0);
         if lost_rows.iter().any(|(node, span)| *node == op.node && span.contains(&ended_us)) {
             excused += 1;
@@ -48,7 +48,7 @@ fn check(history: &Folded) -> Vec<Finding> {
             ([row], Some(wrote)) => {
                 let tokens = wrote.tokens(PROMPT_TOKENS);
                 // If the upstream reports no usage, the gateway uses its own count, which differs.
-                if wrote.tells_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
+                if wrote.has_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
                     let id = &answer.request_id;
                     problems.push(format!("{id} is charged {} tokens, the upstream used {tokens}", row.charged_tokens));
                 }
@@ -83,10 +83,10 @@ fn check(history: &Folded) -> Vec<Finding> {
         count("cut"),
         count("lost"),
     );
-    vec![Finding::unless("usage", &problems, said)]
+    vec![Finding::from_problems("usage", &problems, said)]
 }
 
-fn rows_by_request(history: &Folded) -> BTreeMap<&str, Vec<&Row>> {
+fn rows_by_request(history: &RunHistory) -> BTreeMap<&str, Vec<&Row>> {
     let mut rows: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
     for row in &history.rows {
         // All attempts of a request share the part of the ID before the dot.
@@ -95,7 +95,7 @@ fn rows_by_request(history: &Folded) -> BTreeMap<&str, Vec<&Row>> {
     rows
 }
 
-fn arrivals_by_operation(history: &Folded) -> BTreeMap<u64, Vec<&Arrival>> {
+fn arrivals_by_operation(history: &RunHistory) -> BTreeMap<u64, Vec<&Arrival>> {
     let mut arrivals: BTreeMap<u64, Vec<&Arrival>> = BTreeMap::new();
     for (_, arrival) in &history.arrivals {
         arrivals.entry(arrival.op.unwrap_or(0)).or_default().push(arrival);
@@ -109,7 +109,7 @@ fn known_tokens(arrival: &Arrival) -> u64 {
     if arrival.closed_early || arrival.status >= 400 { 0 } else { arrival.tokens(0) }
 }
 
-fn twice(history: &Folded) -> Vec<String> {
+fn find_duplicates(history: &RunHistory) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let repeated = history.rows.iter().filter(|row| !seen.insert(&row.request_id));
     repeated.map(|row| format!("row {} is there twice", row.request_id)).collect()
@@ -118,9 +118,9 @@ fn twice(history: &Folded) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Call, Chat, Op, Outcome, Value};
+    use crate::history::{Call, Chat, ChatResponse, Op, Outcome, Value};
 
-    fn history(rows: Vec<Row>) -> Folded {
+    fn history(rows: Vec<Row>) -> RunHistory {
         let chat = Chat {
             model: "m".into(),
             key: "k".into(),
@@ -129,7 +129,7 @@ mod tests {
             output_tokens: 6,
             ..Chat::default()
         };
-        let answer = Answer { request_id: "r1".into(), ..Answer::default() };
+        let answer = ChatResponse { request_id: "r1".into(), ..ChatResponse::default() };
         let op = Op {
             id: 1,
             node: 1,
@@ -145,7 +145,7 @@ mod tests {
             completion_tokens: Some(6),
             ..Arrival::default()
         };
-        Folded { ops: vec![op], arrivals: vec![(2, arrival)], rows, ..Folded::default() }
+        RunHistory { ops: vec![op], arrivals: vec![(2, arrival)], rows, ..RunHistory::default() }
     }
 
     fn row(id: &str, status: &str, charged_tokens: u64) -> Row {

@@ -11,23 +11,23 @@
 //! A window is unknown and ignored if it is too short, has too little demand, or overlaps another fault. A shortfall of
 //! one request at the end of a window is tolerated.
 
-use super::shares::{Kind, Measured};
+use super::shares::{Kind, LimitUsage};
 use super::{Checker, Finding, Verdict};
-use crate::history::{DISTANCE, Fault, Folded};
+use crate::history::{DISTANCE, Fault, RunHistory};
 use std::collections::BTreeMap;
 
 /// The guaranteed utilization, in percent.
-const PROMISED: f64 = 95.0;
+const GUARANTEED_PERCENT: f64 = 95.0;
 /// The time after which a repaired fault must have no more effect.
-const OVER_US: u64 = 5_000_000;
+const RECOVERY_US: u64 = 5_000_000;
 /// The maximum length of the windows before and after a fault. Traffic outside them is unrelated to the fault.
-const LONGEST_US: u64 = 20_000_000;
+const WINDOW_US_MAX: u64 = 20_000_000;
 /// The warm-up time at the start of a run, during which clients start one by one and buckets are full.
-const COMING_US: u64 = 4_000_000;
+const WARM_UP_US: u64 = 4_000_000;
 /// The duration of an election, during which no capacity is granted.
 const ELECTION_US: u64 = 1_000_000;
 /// The allowance for the capacity that a node had leased when a fault hit, and for the node's downtime.
-const LOST_US: u64 = 1_000_000;
+const LOST_CAPACITY_US: u64 = 1_000_000;
 /// The name prefix of the nemeses under which no gateway could serve requests.
 const UPSTREAM: &str = "upstream";
 
@@ -68,7 +68,7 @@ pub(crate) struct Share {
 
 #[cfg(test)]
 impl Share {
-    pub(crate) fn told(nemesis: &str, phase: Phase, kind: Kind, percent: Option<f64>) -> Self {
+    pub(crate) fn for_test(nemesis: &str, phase: Phase, kind: Kind, percent: Option<f64>) -> Self {
         Self {
             nemesis: nemesis.to_owned(),
             phase,
@@ -82,18 +82,18 @@ impl Share {
     }
 }
 
-fn check(history: &Folded) -> Vec<Finding> {
+fn check(history: &RunHistory) -> Vec<Finding> {
     let mut limits: BTreeMap<(String, Kind), Vec<Share>> = BTreeMap::new();
     for share in shares(history) {
         limits.entry((share.limit.clone(), share.kind)).or_default().push(share);
     }
     limits
         .iter()
-        .map(|((name, kind), shares)| of_limit(&format!("useful {name} {kind:?}").to_lowercase(), shares))
+        .map(|((name, kind), shares)| check_limit(&format!("useful {name} {kind:?}").to_lowercase(), shares))
         .collect()
 }
 
-fn of_limit(name: &str, shares: &[Share]) -> Finding {
+fn check_limit(name: &str, shares: &[Share]) -> Finding {
     // The window after one fault can be the same as the window before the next fault.
     let is_new = |place: usize| shares[..place].iter().all(|other| other.window != shares[place].window);
     let promised = shares.iter().enumerate().filter(|(place, share)| share.is_promised && is_new(*place));
@@ -109,8 +109,8 @@ fn of_limit(name: &str, shares: &[Share]) -> Finding {
         let length_s = (to_us - from_us) as f64 / 1e6;
         format!("{percent:.0} % {phase} {} ({length_s:.1} s from {from_us} us)", share.nemesis)
     };
-    let problems: Vec<String> = told.iter().filter(|(_, percent)| *percent < PROMISED).map(problem).collect();
-    Finding::unless(
+    let problems: Vec<String> = told.iter().filter(|(_, percent)| *percent < GUARANTEED_PERCENT).map(problem).collect();
+    Finding::from_problems(
         name,
         &problems,
         format!("with one request more at least {lowest:.0} % in {} windows; {unknown} unknown", told.len()),
@@ -119,14 +119,14 @@ fn of_limit(name: &str, shares: &[Share]) -> Finding {
 
 /// Returns the served share of each contended limit before, during and after each fault. For a run without faults,
 /// returns the share over the whole run.
-pub(crate) fn shares(history: &Folded) -> Vec<Share> {
-    let limits = Measured::all(history);
+pub(crate) fn shares(history: &RunHistory) -> Vec<Share> {
+    let limits = LimitUsage::measure_all(history);
     let mut shares = Vec::new();
     let mut add = |nemesis: &str, phase, window: Option<(u64, u64)>, is_promised| {
         let window = window.filter(|(from_us, to_us)| from_us < to_us);
         let elections = window.map_or(0, |window| elections(history, window));
         // A longer election outlasts what the buckets can save up, so the extra time is taken off for every kind of limit.
-        let lost_us = LOST_US + elections * history.header.distances.extra_election_us();
+        let lost_us = LOST_CAPACITY_US + elections * history.header.distances.extra_election_us();
         let off_us = |kind| match (phase, kind) {
             (Phase::During, Kind::Slots) => lost_us + elections * ELECTION_US,
             (Phase::During, _) => lost_us,
@@ -141,7 +141,9 @@ pub(crate) fn shares(history: &Folded) -> Vec<Share> {
                 window: window.unwrap_or_default(),
                 percent: window.and_then(|window| limit.percent(window, 0)),
                 judged: window.and_then(|window| {
-                    limit.percent(window, off_us(limit.kind)).map(|percent| percent + limit.largest(window))
+                    limit
+                        .percent(window, off_us(limit.kind))
+                        .map(|percent| percent + limit.largest_request_percent(window))
                 }),
                 is_promised,
             });
@@ -149,64 +151,65 @@ pub(crate) fn shares(history: &Folded) -> Vec<Share> {
     };
     let struck: Vec<&Fault> = history.faults.iter().filter(|fault| fault.struck_us.is_some()).collect();
     if struck.is_empty() {
-        add("none", Phase::Before, before(history, None), true);
+        add("none", Phase::Before, window_before(history, None), true);
     }
     for fault in struck {
-        add(&fault.nemesis, Phase::Before, before(history, Some(fault)), true);
-        add(&fault.nemesis, Phase::During, during(history, fault), is_survived(history, fault));
-        add(&fault.nemesis, Phase::After, after(history, fault), true);
+        add(&fault.nemesis, Phase::Before, window_before(history, Some(fault)), true);
+        add(&fault.nemesis, Phase::During, window_during(history, fault), has_healthy_majority(history, fault));
+        add(&fault.nemesis, Phase::After, window_after(history, fault), true);
     }
     shares
 }
 
 /// Returns the fault-free window before a fault, or the window for the whole run if `fault` is `None`.
-fn before(history: &Folded, fault: Option<&Fault>) -> Option<(u64, u64)> {
+fn window_before(history: &RunHistory, fault: Option<&Fault>) -> Option<(u64, u64)> {
     let until_us = fault.map_or_else(|| end_us(history), |fault| fault.from_us);
-    let earlier = others(history, fault).filter(|other| other.from_us <= until_us);
-    let calm_us = earlier.map(over_us).max().unwrap_or(0).max(history.began_us() + COMING_US);
-    let from_us = if fault.is_some() { calm_us.max(until_us.saturating_sub(LONGEST_US)) } else { calm_us };
+    let earlier = other_faults(history, fault).filter(|other| other.from_us <= until_us);
+    let calm_us = earlier.map(recovered_at_us).max().unwrap_or(0).max(history.start_us() + WARM_UP_US);
+    let from_us = if fault.is_some() { calm_us.max(until_us.saturating_sub(WINDOW_US_MAX)) } else { calm_us };
     Some((from_us, until_us))
 }
 
 /// Returns the window from the start of a fault until its effects are over or another fault starts.
-fn during(history: &Folded, fault: &Fault) -> Option<(u64, u64)> {
+fn window_during(history: &RunHistory, fault: &Fault) -> Option<(u64, u64)> {
     let is_earlier = |other: &&Fault| other.from_us <= fault.from_us;
-    if others(history, Some(fault)).filter(is_earlier).any(|other| over_us(other) > fault.from_us) {
+    if other_faults(history, Some(fault)).filter(is_earlier).any(|other| recovered_at_us(other) > fault.from_us) {
         return None;
     }
-    let next_us = others(history, Some(fault)).map(|other| other.from_us).filter(|us| *us > fault.from_us).min();
-    Some((fault.from_us, over_us(fault).min(next_us.unwrap_or(u64::MAX)).min(end_us(history))))
+    let next_us = other_faults(history, Some(fault)).map(|other| other.from_us).filter(|us| *us > fault.from_us).min();
+    Some((fault.from_us, recovered_at_us(fault).min(next_us.unwrap_or(u64::MAX)).min(end_us(history))))
 }
 
 /// Returns the window from the end of a fault's effects until the next fault starts.
-fn after(history: &Folded, fault: &Fault) -> Option<(u64, u64)> {
-    let from_us = over_us(fault);
-    let others = others(history, Some(fault)).filter(|other| over_us(other) > from_us);
+fn window_after(history: &RunHistory, fault: &Fault) -> Option<(u64, u64)> {
+    let from_us = recovered_at_us(fault);
+    let others = other_faults(history, Some(fault)).filter(|other| recovered_at_us(other) > from_us);
     let next_us = others.map(|other| other.from_us).min().unwrap_or(u64::MAX);
-    Some((from_us, end_us(history).min(from_us.saturating_add(LONGEST_US)).min(next_us)))
+    Some((from_us, end_us(history).min(from_us.saturating_add(WINDOW_US_MAX)).min(next_us)))
 }
 
 /// Returns all other faults, except those that affect no node, such as database faults. A fault that missed does not
 /// list its nodes and is included, because it may have had an effect.
-fn others<'a>(history: &'a Folded, fault: Option<&'a Fault>) -> impl Iterator<Item = &'a Fault> {
+fn other_faults<'a>(history: &'a RunHistory, fault: Option<&'a Fault>) -> impl Iterator<Item = &'a Fault> {
     let is_other = move |other: &&Fault| fault.is_none_or(|fault| !std::ptr::eq(*other, fault));
-    let is_felt = |other: &&Fault| !other.nodes.is_empty() || other.struck_us.is_none() || !is_survived(history, other);
+    let is_felt =
+        |other: &&Fault| !other.nodes.is_empty() || other.struck_us.is_none() || !has_healthy_majority(history, other);
     history.faults.iter().filter(is_other).filter(is_felt)
 }
 
-fn over_us(fault: &Fault) -> u64 {
-    fault.to_us.map_or(u64::MAX, |to_us| to_us + OVER_US)
+fn recovered_at_us(fault: &Fault) -> u64 {
+    fault.to_us.map_or(u64::MAX, |to_us| to_us + RECOVERY_US)
 }
 
 /// Returns whether a majority of nodes keeps working normally during the fault.
-fn is_survived(history: &Folded, fault: &Fault) -> bool {
+fn has_healthy_majority(history: &RunHistory, fault: &Fault) -> bool {
     let nodes = history.header.nodes;
     let affects_all = fault.nemesis.starts_with(UPSTREAM) || fault.nemesis == DISTANCE;
     nodes >= 3 && (fault.nodes.len() as u64) < nodes.div_ceil(2) && !affects_all
 }
 
 /// Returns the number of elections between two times, based on the terms that the nodes reported.
-fn elections(history: &Folded, (from_us, to_us): (u64, u64)) -> u64 {
+fn elections(history: &RunHistory, (from_us, to_us): (u64, u64)) -> u64 {
     let term = |until_us| {
         let told = history.states.iter().take_while(|(at_us, _)| *at_us <= until_us);
         told.map(|(_, state)| state.term).max().unwrap_or(0)
@@ -215,7 +218,7 @@ fn elections(history: &Folded, (from_us, to_us): (u64, u64)) -> u64 {
 }
 
 /// Returns the time at which the clients stopped.
-fn end_us(history: &Folded) -> u64 {
+fn end_us(history: &RunHistory) -> u64 {
     history.stage_us("mend").unwrap_or_else(|| history.ops.last().map_or(0, |op| op.invoked_us))
 }
 
@@ -228,7 +231,7 @@ mod tests {
 
     /// Builds a 60 s history with constant demand for a model that allows ten requests per second, and a fault from 20
     /// to 22 s. `is_served` decides for each tenth of a second whether a request arrives.
-    fn history(nodes: u64, struck: &[u64], is_served: impl Fn(u64) -> bool) -> Folded {
+    fn history(nodes: u64, struck: &[u64], is_served: impl Fn(u64) -> bool) -> RunHistory {
         let pool = Pool { name: "m".into(), rps: 10, concurrent: 10, is_contended: true, ..Pool::default() };
         let chat = || Call::Chat(Chat { model: "m".into(), priority: 5, ..Chat::default() });
         let op = |id: u64| Op {
@@ -251,20 +254,20 @@ mod tests {
             to_us: Some(22 * S),
             ..Fault::default()
         };
-        Folded {
+        RunHistory {
             header: Header { nodes, pools: vec![pool], ..Header::default() },
             ops: (0..600).map(op).collect(),
             arrivals: (0..600).filter(|id| is_served(*id)).map(arrival).collect(),
             faults: vec![fault],
-            ..Folded::default()
+            ..RunHistory::default()
         }
     }
 
-    fn verdict(history: &Folded) -> Verdict {
+    fn verdict(history: &RunHistory) -> Verdict {
         verdict_on(history, "useful m requests")
     }
 
-    fn verdict_on(history: &Folded, name: &str) -> Verdict {
+    fn verdict_on(history: &RunHistory, name: &str) -> Verdict {
         check(history).iter().find(|finding| finding.checker == name).unwrap().verdict
     }
 

@@ -8,14 +8,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const AGAIN: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a database may be too busy to respond to a query after it has received all pending writes.
-const BUSY: Duration = Duration::from_secs(40);
-const ROWS_OF_A_PAGE: usize = 1_000;
+const DATABASE_BUSY_TIMEOUT: Duration = Duration::from_secs(40);
+const PAGE_SIZE: usize = 1_000;
 
 /// The metrics that must be zero when a node is idle.
-const OUTSTANDING: [&str; 3] =
+const OUTSTANDING_METRICS: [&str; 3] =
     ["tokligence_capacity_usage{", "tokligence_scheduling_queue_depth{", "tokligence_requests_in_flight"];
 
 /// A newly created API key and its ID.
@@ -43,7 +43,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no complete response arrives.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         node: &Node,
         method: reqwest::Method,
@@ -51,7 +51,7 @@ impl Admin {
         body: Option<&Value>,
     ) -> Result<(u16, Value), reqwest::Error> {
         let mut request =
-            once()?.request(method, format!("http://{}/api/v1/admin{path}", node.http)).bearer_auth(ADMIN_KEY);
+            shared_client()?.request(method, format!("http://{}/api/v1/admin{path}", node.http)).bearer_auth(ADMIN_KEY);
         if let Some(body) = body {
             request = request.json(body);
         }
@@ -67,14 +67,14 @@ impl Admin {
     /// Returns an error if the database stays unavailable or the request is rejected.
     pub(crate) async fn read(&self, path: &str) -> anyhow::Result<Value> {
         let node = self.nodes.first().context("there is no node")?;
-        let until = Instant::now() + BUSY;
+        let until = Instant::now() + DATABASE_BUSY_TIMEOUT;
         loop {
-            let (status, reply) = self.ask(node, reqwest::Method::GET, path, None).await?;
+            let (status, reply) = self.request(node, reqwest::Method::GET, path, None).await?;
             if status == 200 {
                 return Ok(reply);
             }
             anyhow::ensure!(status == 503 && Instant::now() < until, "{path} says {status}: {reply}");
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -92,7 +92,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if [`Admin::create_key`] would.
     pub(crate) async fn create_key_at(&self, node: &Node, fields: &Value) -> anyhow::Result<Secret> {
-        let (status, reply) = self.ask(node, reqwest::Method::POST, "/keys", Some(fields)).await?;
+        let (status, reply) = self.request(node, reqwest::Method::POST, "/keys", Some(fields)).await?;
         anyhow::ensure!((200..300).contains(&status), "no key was made: {status} {reply}");
         let key = find_key(&reply).with_context(|| format!("no key in {reply}"))?;
         let id = reply["id"].as_str().with_context(|| format!("no id in {reply}"))?.to_owned();
@@ -108,7 +108,7 @@ impl Admin {
         let mut fields = serde_json::json!({"name": owner.name});
         set_limits(&mut fields, owner);
         let (status, reply) =
-            self.ask(node, reqwest::Method::POST, &format!("/{}s", owner.kind), Some(&fields)).await?;
+            self.request(node, reqwest::Method::POST, &format!("/{}s", owner.kind), Some(&fields)).await?;
         anyhow::ensure!((200..300).contains(&status), "{} was not made: {status} {reply}", owner.title());
         Ok(())
     }
@@ -116,7 +116,7 @@ impl Admin {
     /// Adjusts a key's daily token usage by `delta`, which can be negative.
     pub(crate) async fn adjust(&self, node: &Node, key: &str, delta: i64) -> Outcome {
         let body = serde_json::json!({"quota": "tokens_per_day", "delta": delta});
-        match self.ask(node, reqwest::Method::POST, &format!("/quotas/key:{key}/adjust"), Some(&body)).await {
+        match self.request(node, reqwest::Method::POST, &format!("/quotas/key:{key}/adjust"), Some(&body)).await {
             Ok((200, _)) => Outcome::Ok(Held::Set),
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),
@@ -127,7 +127,7 @@ impl Admin {
 
     /// Revokes a key.
     pub(crate) async fn revoke(&self, node: &Node, id: &str) -> Outcome {
-        match self.ask(node, reqwest::Method::DELETE, &format!("/keys/{id}"), None).await {
+        match self.request(node, reqwest::Method::DELETE, &format!("/keys/{id}"), None).await {
             Ok((200..=299, _)) => Outcome::Ok(Held::Set),
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),
@@ -149,7 +149,7 @@ impl Admin {
         if let Some(version) = version {
             body["version"] = version.into();
         }
-        match self.ask(node, reqwest::Method::PUT, &format!("/pools/{}", register.pool), Some(&body)).await {
+        match self.request(node, reqwest::Method::PUT, &format!("/pools/{}", register.pool), Some(&body)).await {
             Ok((200, reply)) => {
                 Outcome::Ok(reply["version"].as_u64().map_or(Held::Set, |version| Held::Written { version }))
             }
@@ -164,7 +164,7 @@ impl Admin {
 
     /// Reads one limit of a pool. A failed read is a definite failure, because reads change nothing.
     pub(crate) async fn limit(&self, node: &Node, register: &Register) -> Outcome {
-        match self.ask(node, reqwest::Method::GET, &format!("/pools/{}", register.pool), None).await {
+        match self.request(node, reqwest::Method::GET, &format!("/pools/{}", register.pool), None).await {
             Ok((200, reply)) => match reply["version"].as_u64() {
                 Some(version) => {
                     let value = reply["limits"][register.field.as_str()].as_u64().unwrap_or(0);
@@ -186,11 +186,11 @@ impl Admin {
         let mut rows: Vec<Row> = Vec::new();
         loop {
             let after = rows.last().map_or(String::new(), |row| format!("&after={}", row.request_id));
-            let path = format!("/usage?limit={ROWS_OF_A_PAGE}{after}");
+            let path = format!("/usage?limit={PAGE_SIZE}{after}");
             let reply = self.read(&path).await?;
             let page: Vec<Row> =
                 serde_json::from_value(reply["usage"].clone()).context("usage rows of another form")?;
-            let is_last = page.len() < ROWS_OF_A_PAGE;
+            let is_last = page.len() < PAGE_SIZE;
             rows.extend(page);
             if is_last {
                 return Ok(rows);
@@ -203,7 +203,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if the node does not respond.
     pub(crate) async fn state(&self, node: &Node) -> anyhow::Result<NodeState> {
-        let (status, reply) = self.ask(node, reqwest::Method::GET, "/cluster", None).await?;
+        let (status, reply) = self.request(node, reqwest::Method::GET, "/cluster", None).await?;
         anyhow::ensure!(status == 200, "no state of the group: {status} {reply}");
         let number = |field: &str| reply[field].as_u64();
         let own = reply["nodes"].as_array().and_then(|nodes| nodes.iter().find(|own| own["id"] == node.member()));
@@ -222,7 +222,7 @@ impl Admin {
 
     /// Returns whether a load balancer would send requests to the node.
     pub(crate) async fn is_ready(&self, node: &Node) -> bool {
-        let Ok(http) = once() else { return false };
+        let Ok(http) = shared_client() else { return false };
         http.get(format!("http://{}/health/ready", node.http)).send().await.is_ok_and(|reply| reply.status() == 200)
     }
 
@@ -232,10 +232,15 @@ impl Admin {
     /// # Errors
     /// Returns an error if the node does not respond.
     pub(crate) async fn outstanding(&self, node: &Node) -> anyhow::Result<Vec<String>> {
-        let text =
-            once()?.get(format!("http://{}/metrics", node.http)).send().await?.error_for_status()?.text().await?;
+        let text = shared_client()?
+            .get(format!("http://{}/metrics", node.http))
+            .send()
+            .await?
+            .error_for_status()?
+            .text()
+            .await?;
         let taken = |line: &&str| {
-            let is_of_interest = OUTSTANDING.iter().any(|name| line.starts_with(name));
+            let is_of_interest = OUTSTANDING_METRICS.iter().any(|name| line.starts_with(name));
             is_of_interest && line.rsplit_once(' ').is_some_and(|(_, value)| value.parse() != Ok(0.0))
         };
         Ok(text.lines().filter(taken).map(str::to_owned).collect())
@@ -261,12 +266,12 @@ pub(crate) fn set_limits(fields: &mut Value, tenant: &Tenant) {
 ///
 /// The client is shared because building one reads all of the machine's root certificates. Each request opens a new
 /// connection, so it never reuses a connection from before a node's restart.
-fn once() -> Result<&'static reqwest::Client, reqwest::Error> {
+fn shared_client() -> Result<&'static reqwest::Client, reqwest::Error> {
     static HTTP: OnceLock<reqwest::Client> = OnceLock::new();
     if let Some(http) = HTTP.get() {
         return Ok(http);
     }
-    let http = reqwest::Client::builder().no_proxy().timeout(PATIENCE).pool_max_idle_per_host(0).build()?;
+    let http = reqwest::Client::builder().no_proxy().timeout(REQUEST_TIMEOUT).pool_max_idle_per_host(0).build()?;
     Ok(HTTP.get_or_init(|| http))
 }
 

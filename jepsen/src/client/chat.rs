@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::db::{FAILS_HEADER, Node, OP_HEADER, PROMPT_TOKENS};
 use crate::fabric::ExternalLinks;
-use crate::history::{Answer, Chat, Outcome, Value};
+use crate::history::{Chat, ChatResponse, Outcome, Value};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,31 +11,31 @@ use tokio::time::{Instant, sleep};
 
 /// The request timeout, which exceeds the queue time plus the response time. After the timeout, the outcome of the
 /// request is unknown.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The retry interval, in which a key's rate limit partly refills.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The response header that reports the mode of a node that cannot reach a majority.
-const DEGRADED: &str = "x-tokligence-degraded";
+const DEGRADED_HEADER: &str = "x-tokligence-degraded";
 
 /// The request header that identifies the session. Each key has one session.
-const SESSION: &str = "x-tokligence-session";
+const SESSION_HEADER: &str = "x-tokligence-session";
 
 /// The tokens that the gateway counts for a message in addition to its text.
 const FRAME_TOKENS: u64 = 12;
 
 /// The size of the request that queries the remaining quota: one prompt and one output token.
-pub(crate) const ONE_REQUEST: u64 = PROMPT_TOKENS + 1;
+pub(crate) const PROBE_TOKENS: u64 = PROMPT_TOKENS + 1;
 
 /// The number of tokens in a purse (a test quota) at the start of a run.
-pub(crate) const PURSE: u64 = 1_500;
+pub(crate) const PURSE_TOKENS: u64 = 1_500;
 
 /// The number of tokens that each request reserves from a purse and uses.
-pub(crate) const PURSE_TAKE: u64 = 100;
+pub(crate) const PURSE_REQUEST_TOKENS: u64 = 100;
 
-/// The part of `PURSE_TAKE` that is output tokens.
-pub(crate) const PURSE_OUTPUT_TOKENS: u64 = PURSE_TAKE - PROMPT_TOKENS;
+/// The part of `PURSE_REQUEST_TOKENS` that is output tokens.
+pub(crate) const PURSE_OUTPUT_TOKENS: u64 = PURSE_REQUEST_TOKENS - PROMPT_TOKENS;
 
 /// A client for the inference routes.
 #[derive(Clone, Debug)]
@@ -58,14 +58,14 @@ impl ChatClient {
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be built.
-    pub(crate) fn through(links: Arc<ExternalLinks>) -> anyhow::Result<Self> {
+    pub(crate) fn with_links(links: Arc<ExternalLinks>) -> anyhow::Result<Self> {
         let builder = reqwest::Client::builder().tcp_nodelay(true).no_proxy();
         let http = builder.tls_backend_preconfigured(links.certificates.client.clone()).build()?;
         Ok(Self { http, links: Some(links) })
     }
 
     /// Returns a key's remaining quotas and budgets, read from the given response headers of one more request of
-    /// [`ONE_REQUEST`] tokens.
+    /// [`PROBE_TOKENS`] tokens.
     ///
     /// The values are `None` if the request is rejected because less than that amount remains.
     ///
@@ -79,27 +79,27 @@ impl ChatClient {
     ) -> anyhow::Result<Vec<Option<u64>>> {
         let messages = json!([{"role": "user", "content": text(0)}]);
         let body = json!({"model": model, "max_tokens": 1, "messages": messages});
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + REQUEST_TIMEOUT;
         let said = loop {
             let request = self
                 .http
                 .post(format!("http://{}/v1/chat/completions", node.http))
                 .bearer_auth(key)
-                .header(SESSION, name)
+                .header(SESSION_HEADER, name)
                 .header("x-bench-output-tokens", 1)
                 .json(&body);
-            let reply = tokio::time::timeout(PATIENCE, request.send()).await??;
+            let reply = tokio::time::timeout(REQUEST_TIMEOUT, request.send()).await??;
             let left = |header: &&str| reply.headers().get(*header)?.to_str().ok()?.parse().ok();
             let left: Vec<Option<u64>> = headers.iter().map(left).collect();
             if left.iter().all(Option::is_some) {
                 return Ok(left);
             }
-            let said = refusal(reply.status().as_u16(), &reply.bytes().await?);
+            let said = format_rejection(reply.status().as_u16(), &reply.bytes().await?);
             // The key may have just exhausted its rate limit.
             if said != "429 rate_limit_exceeded" || Instant::now() > until {
                 break said;
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         };
         let is_spent = ["429 insufficient_quota", "402 session_budget_spent"].contains(&said.as_str());
         anyhow::ensure!(is_spent, "a reply of {said} says nothing of the quota");
@@ -121,7 +121,7 @@ impl ChatClient {
             .http
             .post(format!("{origin}/v1/chat/completions"))
             .bearer_auth(key)
-            .header(SESSION, &chat.key)
+            .header(SESSION_HEADER, &chat.key)
             .header(OP_HEADER, op)
             .header("x-bench-output-tokens", chat.output_tokens)
             .header("x-tokligence-priority", u64::from(chat.priority))
@@ -133,7 +133,7 @@ impl ChatClient {
             let headers = reply.headers().clone();
             Ok::<_, reqwest::Error>((status, headers, reply.bytes().await?))
         };
-        let patience = chat.leaves_ms.map_or(PATIENCE, Duration::from_millis);
+        let patience = chat.leaves_ms.map_or(REQUEST_TIMEOUT, Duration::from_millis);
         match tokio::time::timeout(patience, exchange).await {
             Err(_) if chat.leaves_ms.is_some() => Outcome::Unknown("left".to_owned()),
             Err(_) => Outcome::Unknown("timeout".to_owned()),
@@ -144,29 +144,29 @@ impl ChatClient {
                 if chat.stream && !body.trim_ascii_end().ends_with(b"data: [DONE]") {
                     return Outcome::Unknown("the stream was cut".to_owned());
                 }
-                Outcome::Ok(Value::Chat(answer(&headers)))
+                Outcome::Ok(Value::Chat(response_metadata(&headers)))
             }
-            Ok(Ok((status, _, body))) => Outcome::Fail(refusal(status, &body)),
+            Ok(Ok((status, _, body))) => Outcome::Fail(format_rejection(status, &body)),
         }
     }
 }
 
-fn answer(headers: &reqwest::header::HeaderMap) -> Answer {
+fn response_metadata(headers: &reqwest::header::HeaderMap) -> ChatResponse {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let scheduled_ms: Option<u64> = text("x-tokligence-scheduled-timestamp").parse().ok();
     // Convert the header's wall clock time to the boot clock that the history uses.
     let wall_ahead_us = clock::wall_us().saturating_sub(clock::boot_us());
-    Answer {
+    ChatResponse {
         request_id: text("x-request-id").to_owned(),
         wait_ms: text("x-tokligence-queue-wait-ms").parse().unwrap_or(0),
-        degraded: headers.contains_key(DEGRADED).then(|| text(DEGRADED).to_owned()),
+        degraded: headers.contains_key(DEGRADED_HEADER).then(|| text(DEGRADED_HEADER).to_owned()),
         admitted_us: scheduled_ms.map_or(0, |ms| (ms * 1_000).saturating_sub(wall_ahead_us)),
     }
 }
 
 /// Formats a rejection as its status and error code, e.g. `429 rate_limit_exceeded`, or as the status alone if there is
 /// no code.
-fn refusal(status: u16, body: &[u8]) -> String {
+fn format_rejection(status: u16, body: &[u8]) -> String {
     let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     match body["error"]["code"].as_str() {
         Some(code) => format!("{status} {code}"),

@@ -4,7 +4,7 @@ mod admin;
 mod chat;
 
 pub(crate) use admin::{Admin, Secret, set_limits};
-pub(crate) use chat::{ChatClient, ONE_REQUEST, PURSE, PURSE_OUTPUT_TOKENS, PURSE_TAKE};
+pub(crate) use chat::{ChatClient, PROBE_TOKENS, PURSE_OUTPUT_TOKENS, PURSE_REQUEST_TOKENS, PURSE_TOKENS};
 
 /// Creates an HTTP client that ignores the environment's proxy settings.
 ///

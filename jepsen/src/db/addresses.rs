@@ -17,7 +17,7 @@ const REDIS_PORT: u16 = 6379;
 
 /// The addresses of a run.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct AddressBlock {
     /// The first three octets of the peer addresses.
     peers: [u8; 3],
     /// The first three octets of all other addresses.
@@ -25,9 +25,9 @@ pub(crate) struct Home {
     guard: Mutex<Option<TcpListener>>,
 }
 
-impl Home {
+impl AddressBlock {
     /// Returns the addresses for a run that has a private network.
-    pub(crate) fn alone() -> Self {
+    pub(crate) fn for_private_network() -> Self {
         Self { peers: [10, 77, 0], block: [10, 77, 1], guard: Mutex::new(None) }
     }
 
@@ -41,7 +41,7 @@ impl Home {
             let [_, _, a, b] = first.wrapping_mul(7).wrapping_add(step).to_be_bytes();
             // Other programs use 127.0.x.y.
             let block = [127, a.max(1), b];
-            let guard = at(block, 254, GUARD_PORT);
+            let guard = socket_addr(block, 254, GUARD_PORT);
             match TcpListener::bind(guard).await {
                 Ok(listener) => return Ok(Self { peers: block, block, guard: Mutex::new(Some(listener)) }),
                 Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {}
@@ -53,41 +53,41 @@ impl Home {
 
     /// Returns the address at which clients reach a node.
     pub(crate) fn http(&self, node: u64) -> SocketAddr {
-        at(self.block, node, HTTP_PORT)
+        socket_addr(self.block, node, HTTP_PORT)
     }
 
     /// Returns the address on which a node listens for its peers.
     pub(crate) fn peer(&self, node: u64) -> SocketAddr {
-        at(self.peers, node, PEER_PORT)
+        socket_addr(self.peers, node, PEER_PORT)
     }
 
     /// Returns the address of the proxy through which one node connects to another.
     pub(crate) fn link(&self, from: u64, to: u64) -> SocketAddr {
-        at(self.block, 100 + 10 * from + to, PEER_PORT)
+        socket_addr(self.block, 100 + 10 * from + to, PEER_PORT)
     }
 
     /// Returns the address of the upstream.
     pub(crate) fn upstream(&self) -> SocketAddr {
-        at(self.block, 200, UPSTREAM_PORT)
+        socket_addr(self.block, 200, UPSTREAM_PORT)
     }
 
     /// Returns the address of PostgreSQL.
     pub(crate) fn postgres(&self) -> SocketAddr {
-        at(self.block, 201, POSTGRES_PORT)
+        socket_addr(self.block, 201, POSTGRES_PORT)
     }
 
     /// Returns the address of Redis.
     pub(crate) fn redis(&self) -> SocketAddr {
-        at(self.block, 202, REDIS_PORT)
+        socket_addr(self.block, 202, REDIS_PORT)
     }
 
     /// Releases the address block.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn release(&self) {
         drop(self.guard.lock().take());
     }
 }
 
-fn at([a, b, c]: [u8; 3], host: u64, port: u16) -> SocketAddr {
+fn socket_addr([a, b, c]: [u8; 3], host: u64, port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(a, b, c, u8::try_from(host).unwrap_or(u8::MAX)), port))
 }
 
@@ -97,12 +97,12 @@ mod tests {
 
     #[tokio::test]
     async fn two_runs_never_hold_the_same_block() {
-        let one = Home::claim().await.unwrap();
-        let two = Home::claim().await.unwrap();
+        let one = AddressBlock::claim().await.unwrap();
+        let two = AddressBlock::claim().await.unwrap();
         assert_ne!(one.block, two.block);
         assert_ne!(one.http(1), two.http(1));
-        let guard = at(one.block, 254, GUARD_PORT);
-        one.leave();
+        let guard = socket_addr(one.block, 254, GUARD_PORT);
+        one.release();
         // A process forked by another test keeps a copy of the listener until it executes its program.
         let is_free = async {
             while TcpListener::bind(guard).await.is_err() {

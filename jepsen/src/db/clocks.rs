@@ -7,18 +7,18 @@ use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const LOOKS: u32 = 300;
+const POLLS_MAX: u32 = 300;
 
 /// The simulated clocks of one node.
 #[derive(Debug)]
 pub(crate) struct Clocks {
     path: PathBuf,
-    now: Mutex<Off>,
+    now: Mutex<ClockSkew>,
 }
 
 /// The offsets and drift of a node's clocks relative to the real clocks.
 #[derive(Clone, Copy, Debug)]
-struct Off {
+struct ClockSkew {
     from_us: u64,
     ahead_us: i64,
     rate_ppm: i64,
@@ -34,7 +34,7 @@ impl Clocks {
     pub(super) fn new(data: &Path, node: u64) -> anyhow::Result<Self> {
         let rate_ppm = if node.is_multiple_of(2) { -450 } else { 450 };
         let ahead_us = i64::try_from(node)? * 1_000_000_000;
-        let now = Off { from_us: clock::boot_us(), ahead_us, rate_ppm, wall_ahead_us: 0 };
+        let now = ClockSkew { from_us: clock::boot_us(), ahead_us, rate_ppm, wall_ahead_us: 0 };
         let clocks = Self { path: data.with_extension("clocks"), now: Mutex::new(now) };
         clocks.write(now)?;
         Ok(clocks)
@@ -48,15 +48,15 @@ impl Clocks {
     ///
     /// # Errors
     /// Returns an error if the gateway does not apply the change.
-    pub(crate) async fn run_at(&self, rate_ppm: i64) -> anyhow::Result<()> {
+    pub(crate) async fn set_rate(&self, rate_ppm: i64) -> anyhow::Result<()> {
         let off = self.change(|now| {
             let at_us = clock::boot_us();
             let before = *now;
             let gained_us = i64::try_from(at_us - before.from_us)? * before.rate_ppm / 1_000_000;
-            *now = Off { from_us: at_us, ahead_us: before.ahead_us + gained_us, rate_ppm, ..before };
+            *now = ClockSkew { from_us: at_us, ahead_us: before.ahead_us + gained_us, rate_ppm, ..before };
             Ok(())
         })?;
-        self.heard(off).await
+        self.wait_until_applied(off).await
     }
 
     /// Sets the wall clock `ahead_us` ahead of the real time and waits until the gateway applies the change.
@@ -68,24 +68,24 @@ impl Clocks {
             now.wall_ahead_us = ahead_us;
             Ok(())
         })?;
-        self.heard(off).await
+        self.wait_until_applied(off).await
     }
 
-    fn change(&self, change: impl FnOnce(&mut Off) -> anyhow::Result<()>) -> anyhow::Result<Off> {
+    fn change(&self, change: impl FnOnce(&mut ClockSkew) -> anyhow::Result<()>) -> anyhow::Result<ClockSkew> {
         let mut now = self.now.lock();
         change(&mut now)?;
         self.write(*now)?;
         Ok(*now)
     }
 
-    fn write(&self, off: Off) -> anyhow::Result<()> {
+    fn write(&self, off: ClockSkew) -> anyhow::Result<()> {
         let part = self.path.with_extension("part");
         std::fs::write(&part, text(off))?;
         Ok(std::fs::rename(&part, &self.path)?)
     }
 
-    async fn heard(&self, off: Off) -> anyhow::Result<()> {
-        for _ in 0..LOOKS {
+    async fn wait_until_applied(&self, off: ClockSkew) -> anyhow::Result<()> {
+        for _ in 0..POLLS_MAX {
             if std::fs::read_to_string(self.path.with_extension("heard")).is_ok_and(|heard| heard == text(off)) {
                 return Ok(());
             }
@@ -96,6 +96,6 @@ impl Clocks {
     }
 }
 
-fn text(Off { from_us, ahead_us, rate_ppm, wall_ahead_us }: Off) -> String {
+fn text(ClockSkew { from_us, ahead_us, rate_ppm, wall_ahead_us }: ClockSkew) -> String {
     format!("{from_us} {ahead_us} {rate_ppm} {wall_ahead_us}\n")
 }

@@ -7,11 +7,11 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 /// The command timeout, which is longer than any command waits for a cluster under load.
-const PATIENCE: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The exit code and output of a command.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     /// The exit code, or `None` if a signal terminated the command.
     pub(crate) code: Option<i32>,
     /// The command's standard output.
@@ -20,12 +20,12 @@ pub(crate) struct Said {
     pub(crate) error: String,
 }
 
-impl Said {
+impl CommandOutput {
     /// Parses the command's output as JSON.
     ///
     /// # Errors
     /// Returns an error if the exit code is not 0 or the output is not JSON.
-    pub(crate) fn done(&self) -> anyhow::Result<Value> {
+    pub(crate) fn json(&self) -> anyhow::Result<Value> {
         ensure!(self.code == Some(0), "exit code {:?}: {}", self.code, self.error.trim());
         Ok(serde_json::from_slice(&self.result)?)
     }
@@ -37,10 +37,10 @@ impl Db {
     ///
     /// # Errors
     /// Returns an error if the command cannot be started or times out.
-    pub(crate) async fn command(&self, at: Option<u64>, words: &[&str]) -> anyhow::Result<Said> {
+    pub(crate) async fn command(&self, at: Option<u64>, words: &[&str]) -> anyhow::Result<CommandOutput> {
         let endpoints: Vec<String> = self.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         let launch = Launch {
-            through: at.map_or_else(Vec::new, |node| self.fabric.inside(node)),
+            through: at.map_or_else(Vec::new, |node| self.fabric.command_prefix(node)),
             program: self.binaries.gateway.clone(),
             args: words.iter().chain(&["--output", "json"]).map(OsString::from).collect(),
             env: vec![
@@ -49,8 +49,8 @@ impl Db {
             ],
             ..Launch::default()
         };
-        let output = launch.output(PATIENCE).await?;
+        let output = launch.output(COMMAND_TIMEOUT).await?;
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        Ok(Said { code: output.status.code(), result: output.stdout, error })
+        Ok(CommandOutput { code: output.status.code(), result: output.stdout, error })
     }
 }

@@ -1,6 +1,6 @@
 //! Generates the configuration of a run's nodes, with the same configuration keys that users write.
 
-use super::{Home, stores};
+use super::{AddressBlock, stores};
 use crate::clock;
 use crate::fabric::{ExternalLinks, Fabric};
 use crate::history::{Distances, Pool};
@@ -84,19 +84,19 @@ impl Binaries {
     ///
     /// # Errors
     /// Returns an error if a program is missing.
-    pub(crate) fn in_dir(dir: &Path) -> anyhow::Result<Self> {
-        Self::named(dir, "gatewayd")
+    pub(crate) fn from_dir(dir: &Path) -> anyhow::Result<Self> {
+        Self::locate(dir, "gatewayd")
     }
 
     /// Locates the programs in a directory, selecting the gateway build that supports deliberate defects.
     ///
     /// # Errors
     /// Returns an error if a program is missing.
-    pub(crate) fn sabotaged(dir: &Path) -> anyhow::Result<Self> {
-        Self::named(dir, "gatewayd-sabotage")
+    pub(crate) fn with_sabotage(dir: &Path) -> anyhow::Result<Self> {
+        Self::locate(dir, "gatewayd-sabotage")
     }
 
-    fn named(dir: &Path, gatewayd: &str) -> anyhow::Result<Self> {
+    fn locate(dir: &Path, gatewayd: &str) -> anyhow::Result<Self> {
         let program = |name: &str| {
             let path = dir.join(name);
             let path = path.canonicalize();
@@ -113,7 +113,7 @@ pub(super) fn node_file(
     setup: &Setup,
     dir: &Path,
     id: u64,
-    (home, fabric): (&Home, &Fabric),
+    (home, fabric): (&AddressBlock, &Fabric),
     external: &ExternalLinks,
     pools: &[Pool],
 ) -> String {
@@ -123,7 +123,7 @@ pub(super) fn node_file(
     let members = if setup.nodes == 1 { String::new() } else { members.join(", ") };
     // A replacement member has the ID of its predecessor plus the number of nodes.
     let ways = (1..=setup.nodes * GENERATIONS).filter_map(|member| {
-        let way = fabric.way(id, (member - 1) % setup.nodes + 1)?;
+        let way = fabric.dial_address(id, (member - 1) % setup.nodes + 1)?;
         Some(format!("\"{member}={way}\""))
     });
     let ways: Vec<String> = ways.collect();
@@ -151,7 +151,7 @@ pub(super) fn node_file(
         peer = home.peer(id),
         snapshots = setup.snapshot_entries,
         priorities = setup.sabotage.as_deref() != Some(NO_PRIORITY),
-        zone = midday(),
+        zone = noon_time_zone(),
         database = postgres.unwrap_or_else(|| format!("sqlite:{}", dir.join("identity.db").display())),
         redis = redis.unwrap_or_default(),
     );
@@ -190,7 +190,7 @@ pub(super) fn node_file(
 }
 
 /// Returns the time zone in which it is currently about noon, so that no day or month ends during a run.
-fn midday() -> String {
+fn noon_time_zone() -> String {
     let hour = i64::try_from(clock::wall_us() / 3_600_000_000 % 24).unwrap_or(12);
     // These zones are named after the offset that converts local time to UTC.
     format!("Etc/GMT{:+}", hour - 12)

@@ -5,7 +5,7 @@
 //! the most recent ones. File creations and renames persist, because file systems keep directory operations in order.
 //! The boot ID changes after a power loss.
 
-use crate::rng::Chance;
+use crate::rng::Rng;
 use anyhow::{Context, ensure};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -19,7 +19,7 @@ const CONTROL_BYTES: u64 = 16;
 
 /// A fault to inject into a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum DiskFault {
     /// The disk works normally.
     None,
     /// Each sync takes this many extra milliseconds.
@@ -41,7 +41,7 @@ pub(crate) struct Disk {
 }
 
 /// Returns the reason why this machine cannot simulate disks, if any.
-pub(crate) fn cannot() -> Option<String> {
+pub(crate) fn unsupported_reason() -> Option<String> {
     let found = Command::new("cc").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     match found {
         Ok(status) if status.success() && cfg!(target_os = "linux") => None,
@@ -103,12 +103,12 @@ impl Disk {
     ///
     /// # Errors
     /// Returns an error if the control file cannot be written.
-    pub(crate) fn set(&self, trouble: Trouble) -> anyhow::Result<()> {
+    pub(crate) fn set(&self, trouble: DiskFault) -> anyhow::Result<()> {
         let (mode, ms) = match trouble {
-            Trouble::None => (0_u32, 0),
-            Trouble::SlowSync(ms) => (1, ms),
-            Trouble::SyncFails => (2, 0),
-            Trouble::Full => (3, 0),
+            DiskFault::None => (0_u32, 0),
+            DiskFault::SlowSync(ms) => (1, ms),
+            DiskFault::SyncFails => (2, 0),
+            DiskFault::Full => (3, 0),
         };
         let file = OpenOptions::new().write(true).open(&self.control)?;
         file.write_all_at(&ms.to_ne_bytes(), 4)?;
@@ -119,7 +119,7 @@ impl Disk {
     ///
     /// # Errors
     /// Returns an error if the control file cannot be read.
-    pub(crate) fn struck(&self) -> anyhow::Result<u64> {
+    pub(crate) fn fault_count(&self) -> anyhow::Result<u64> {
         let bytes = fs::read(&self.control)?;
         let count = bytes.get(8..16).and_then(|bytes| bytes.try_into().ok()).context("the switch is cut short")?;
         Ok(u64::from_ne_bytes(count))
@@ -129,7 +129,7 @@ impl Disk {
     ///
     /// # Errors
     /// Returns an error if the logs cannot be removed.
-    pub(crate) fn forget(&self) -> anyhow::Result<()> {
+    pub(crate) fn discard_undo_logs(&self) -> anyhow::Result<()> {
         fs::remove_dir_all(&self.undo)?;
         Ok(fs::create_dir_all(&self.undo)?)
     }
@@ -147,15 +147,15 @@ impl Disk {
     ///
     /// # Errors
     /// Returns an error if a file cannot be modified.
-    pub(crate) fn lose_power(&self, chance: &mut Chance) -> anyhow::Result<usize> {
+    pub(crate) fn lose_power(&self, chance: &mut Rng) -> anyhow::Result<usize> {
         let lives: Vec<Vec<Record>> =
             self.logs().iter().map(|log| Ok(read(&fs::read(log)?))).collect::<std::io::Result<_>>()?;
         let mut files = BTreeMap::new();
         inodes(&self.data, &mut files)?;
         let mut lost = 0;
-        for (inode, writes) in unsynced(&lives) {
+        for (inode, writes) in unsynced_writes(&lives) {
             let Some(path) = files.get(&inode) else { continue };
-            let kept = if chance.one_in(2) { 0 } else { chance.within(0, writes.len() as u64) };
+            let kept = if chance.one_in(2) { 0 } else { chance.range(0, writes.len() as u64) };
             let kept = usize::try_from(kept).unwrap_or(0);
             let file = OpenOptions::new().write(true).open(path)?;
             for record in writes[kept..].iter().rev() {
@@ -164,8 +164,8 @@ impl Disk {
                 lost += 1;
             }
         }
-        self.forget()?;
-        fs::write(&self.boot_id, format!("boot-{}\n", chance.within(2, u64::MAX)))?;
+        self.discard_undo_logs()?;
+        fs::write(&self.boot_id, format!("boot-{}\n", chance.range(2, u64::MAX)))?;
         Ok(lost)
     }
 }
@@ -199,7 +199,7 @@ fn read(bytes: &[u8]) -> Vec<Record> {
 
 /// Returns the writes that no completed sync covers, in order and grouped by inode. Sync numbers restart with each
 /// start of the gateway.
-fn unsynced(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
+fn unsynced_writes(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
     let mut open: BTreeMap<u64, Vec<(usize, &Record)>> = BTreeMap::new();
     let mut begun = BTreeMap::new();
     let records = lives.iter().enumerate().flat_map(|(life, records)| records.iter().map(move |record| (life, record)));
@@ -237,7 +237,7 @@ mod tests {
 
     /// Creates a simulated disk in a temporary directory, or returns `None` if this machine cannot simulate disks.
     fn disk() -> Option<(tempfile::TempDir, Disk)> {
-        if cannot().is_some() {
+        if unsupported_reason().is_some() {
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
@@ -264,7 +264,7 @@ mod tests {
             let _ = fs::remove_file(disk.data.join("file"));
             assert!(dd(&disk, "synced ", &["conv=notrunc,fsync"]));
             assert!(dd(&disk, "one ", &[]) && dd(&disk, "two", &[]));
-            disk.lose_power(&mut Chance::of(seed, "power")).unwrap();
+            disk.lose_power(&mut Rng::from_seed(seed, "power")).unwrap();
             seen.insert(fs::read_to_string(disk.data.join("file")).unwrap());
         }
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), ["synced ", "synced one ", "synced one two"]);
@@ -278,20 +278,20 @@ mod tests {
         let torn = [[b'w'].as_slice(), &[0; 24], &9_999_u64.to_le_bytes(), b"half"].concat();
         fs::write(disk.undo.join("000001"), torn).unwrap();
         assert!(dd(&disk, "synced", &["conv=notrunc,fsync"]));
-        disk.lose_power(&mut Chance::of(1, "power")).unwrap();
+        disk.lose_power(&mut Rng::from_seed(1, "power")).unwrap();
         assert_eq!(fs::read_to_string(disk.data.join("file")).unwrap(), "old synced");
     }
 
     #[test]
     fn a_full_disk_fails_writes_and_a_broken_disk_fails_syncs() {
         let Some((_dir, disk)) = disk() else { return };
-        disk.set(Trouble::Full).unwrap();
+        disk.set(DiskFault::Full).unwrap();
         assert!(!dd(&disk, "x", &[]));
-        disk.set(Trouble::SyncFails).unwrap();
+        disk.set(DiskFault::SyncFails).unwrap();
         assert!(dd(&disk, "x", &[]));
         assert!(!dd(&disk, "x", &["conv=notrunc,fsync"]));
-        assert_eq!(disk.struck().unwrap(), 2);
-        disk.set(Trouble::None).unwrap();
+        assert_eq!(disk.fault_count().unwrap(), 2);
+        disk.set(DiskFault::None).unwrap();
         assert!(dd(&disk, "x", &["conv=notrunc,fsync"]));
     }
 }

@@ -11,12 +11,12 @@ mod process;
 pub(crate) mod stores;
 mod upstream;
 
-pub(crate) use addresses::Home;
+pub(crate) use addresses::AddressBlock;
 pub(crate) use clocks::Clocks;
 pub(crate) use config::{
     ADMIN_KEY, AGING_QUANTUM_MS, Binaries, NANO_USD_PER_TOKEN, NO_PRIORITY, QUEUE_TIMEOUT_MS, REQUEST_MS_MAX, Setup,
 };
-pub(crate) use node::{Ended, Node};
+pub(crate) use node::{EarlyExit, Node};
 pub(crate) use process::Launch;
 pub(crate) use upstream::{FAILS_HEADER, OP_HEADER, PROMPT_TOKENS, Upstream};
 
@@ -30,10 +30,10 @@ use std::time::Duration;
 use stores::Server;
 
 /// The time that a node may take to become ready. A debug build on a busy machine is slow.
-pub(crate) const READY_WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout for a state query. A paused node never responds, and a node on a busy machine responds slowly.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns a temporary directory that is removed after the run.
 ///
@@ -61,7 +61,7 @@ pub(crate) struct Db {
     /// The links to clients, the provider and the stores.
     pub(crate) external: Arc<ExternalLinks>,
     /// The private addresses of the run.
-    home: Home,
+    home: AddressBlock,
 }
 
 impl Db {
@@ -70,7 +70,8 @@ impl Db {
     /// # Errors
     /// Returns an error if a process does not start. This is a failure of the harness or the machine, not a verdict.
     pub(crate) async fn start(setup: &Setup, dir: &Path, pools: &[Pool]) -> anyhow::Result<Self> {
-        let home = if fabric::is_inside() { Home::alone() } else { Home::claim().await? };
+        let home =
+            if fabric::is_inside() { AddressBlock::for_private_network() } else { AddressBlock::claim().await? };
         let fabric = Fabric::open(setup, &home, dir).await?;
         let external = Arc::new(ExternalLinks::open(setup, &home, dir)?);
         let tls = setup.tls.then_some(&external.certificates);
@@ -107,7 +108,7 @@ impl Db {
     pub(crate) async fn leader(&self) -> Option<u64> {
         let admin = self.admin();
         for node in &self.nodes {
-            let asked = tokio::time::timeout(ANSWERS_WITHIN, admin.state(node)).await;
+            let asked = tokio::time::timeout(RESPONSE_TIMEOUT, admin.state(node)).await;
             if let Ok(Ok(NodeState { leader: Some(leader), .. })) = asked {
                 return Some(leader);
             }
@@ -132,16 +133,16 @@ impl Db {
     ///
     /// # Errors
     /// Returns an error if a node does not come back, which counts as a finding of the run.
-    pub(crate) async fn mend(&self) -> anyhow::Result<()> {
-        self.fabric.mend().await?;
-        self.upstream.behave().await?;
+    pub(crate) async fn heal(&self) -> anyhow::Result<()> {
+        self.fabric.heal().await?;
+        self.upstream.reset_script().await?;
         for server in [&self.postgres, &self.redis].into_iter().flatten() {
-            server.mend().await?;
+            server.heal().await?;
         }
         for node in &self.nodes {
             node.resume().await;
             if let Some(disk) = &node.disk {
-                disk.set(disk::Trouble::None)?;
+                disk.set(disk::DiskFault::None)?;
             }
         }
         for node in &self.nodes {
@@ -153,12 +154,12 @@ impl Db {
     /// Terminates every process and waits until all have exited.
     pub(crate) async fn stop(&self) {
         for node in &self.nodes {
-            node.end().await;
+            node.teardown().await;
         }
-        self.upstream.end().await;
+        self.upstream.teardown().await;
         for server in [&self.postgres, &self.redis].into_iter().flatten() {
-            server.end().await;
+            server.teardown().await;
         }
-        self.home.leave();
+        self.home.release();
     }
 }

@@ -4,7 +4,7 @@ use super::clocks::Clocks;
 use super::config::node_file;
 use super::disk::Disk;
 use super::process::{Launch, signal};
-use super::{Home, READY_WITHIN, Setup};
+use super::{AddressBlock, READY_TIMEOUT, Setup};
 use crate::clock;
 use crate::fabric::{ExternalLinks, Fabric};
 use crate::history::Pool;
@@ -20,20 +20,20 @@ use tokio::sync::Mutex;
 
 /// The error for a gateway that exited before it became ready.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct EarlyExit {
     node: u64,
     status: ExitStatus,
     log: String,
 }
 
-impl std::fmt::Display for Ended {
+impl std::fmt::Display for EarlyExit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { node, status, log } = self;
         write!(f, "node {node} ended with {status} before it served:\n{log}")
     }
 }
 
-impl std::error::Error for Ended {}
+impl std::error::Error for EarlyExit {}
 
 /// A gateway node and its process, if it is running.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Node {
         setup: &Setup,
         dir: &Path,
         id: u64,
-        (home, fabric): (&Home, &Fabric),
+        (home, fabric): (&AddressBlock, &Fabric),
         external: &ExternalLinks,
         pools: &[Pool],
         shim: Option<&Path>,
@@ -89,7 +89,7 @@ impl Node {
         let clocks = if setup.with_clocks { Some(Clocks::new(&data, id)?) } else { None };
         env.extend(clocks.as_ref().map(Clocks::env));
         let launch = Launch {
-            through: fabric.inside(id),
+            through: fabric.command_prefix(id),
             program: setup.first_program().to_owned(),
             args: vec!["serve".into(), "--config".into(), file.into()],
             env,
@@ -134,7 +134,7 @@ impl Node {
     /// Returns an error if a file cannot be removed.
     pub(crate) fn lose_data(&self) -> anyhow::Result<()> {
         std::fs::remove_dir_all(&self.data)?;
-        self.disk.as_ref().map_or(Ok(()), Disk::forget)
+        self.disk.as_ref().map_or(Ok(()), Disk::discard_undo_logs)
     }
 
     /// Configures the node to join a running cluster under a new member ID at its next start.
@@ -190,23 +190,23 @@ impl Node {
     }
 
     /// Claims the node for one fault. Returns `false` if another fault has already claimed the node.
-    pub(crate) fn take(&self) -> bool {
+    pub(crate) fn try_claim(&self) -> bool {
         !self.taken.swap(true, Ordering::AcqRel)
     }
 
     /// Releases the claim on the node and lets clients use the node again.
-    pub(crate) fn give_back(&self) {
+    pub(crate) fn release(&self) {
         self.avoided.store(false, Ordering::Relaxed);
         self.taken.store(false, Ordering::Release);
     }
 
     /// Directs clients to other nodes until the node is released, as a load balancer does when a node is not ready.
-    pub(crate) fn avoid(&self) {
+    pub(crate) fn divert_clients(&self) {
         self.avoided.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether clients are directed to other nodes.
-    pub(crate) fn is_avoided(&self) -> bool {
+    pub(crate) fn is_diverted(&self) -> bool {
         self.avoided.load(Ordering::Relaxed)
     }
 
@@ -215,23 +215,23 @@ impl Node {
     /// # Errors
     /// Returns an error if the node exits or is not ready in time. The error includes the end of the node's log.
     pub(crate) async fn start(&self) -> anyhow::Result<()> {
-        self.begin().await?;
-        self.ready().await
+        self.spawn().await?;
+        self.wait_ready().await
     }
 
     /// Starts the node without waiting for it to be ready.
     ///
     /// # Errors
     /// Returns an error if the process cannot be started.
-    pub(crate) async fn begin(&self) -> anyhow::Result<()> {
-        self.begin_with(&[]).await
+    pub(crate) async fn spawn(&self) -> anyhow::Result<()> {
+        self.spawn_with_env(&[]).await
     }
 
     /// Starts the node with extra environment variables, without waiting for it to be ready.
     ///
     /// # Errors
     /// Returns an error if the process cannot be started.
-    pub(crate) async fn begin_with(&self, env: &[(&str, String)]) -> anyhow::Result<()> {
+    pub(crate) async fn spawn_with_env(&self, env: &[(&str, String)]) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
         // A file from an earlier start would wrongly indicate that the node is ready.
         let _ = std::fs::remove_file(self.ready_file());
@@ -246,17 +246,17 @@ impl Node {
     ///
     /// # Errors
     /// Returns an error if the node exits or is not ready in time, as for [`Node::start`].
-    pub(crate) async fn ready(&self) -> anyhow::Result<()> {
+    pub(crate) async fn wait_ready(&self) -> anyhow::Result<()> {
         let began_us = clock::boot_us();
         loop {
             if self.ready_file().exists() {
                 return Ok(());
             }
             if let Some(status) = self.exit_status().await? {
-                return Err(Ended { node: self.id, status, log: self.log_tail() }.into());
+                return Err(EarlyExit { node: self.id, status, log: self.log_tail() }.into());
             }
-            if clock::since(began_us) > READY_WITHIN {
-                bail!("node {} did not serve within {READY_WITHIN:?}:\n{}", self.id, self.log_tail());
+            if clock::since(began_us) > READY_TIMEOUT {
+                bail!("node {} did not serve within {READY_TIMEOUT:?}:\n{}", self.id, self.log_tail());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -270,7 +270,7 @@ impl Node {
         if self.exit_status().await?.is_some() || self.child.lock().await.is_none() {
             return self.start().await;
         }
-        self.ready().await
+        self.wait_ready().await
     }
 
     /// Kills the node with SIGKILL and waits until it has exited.
@@ -329,7 +329,7 @@ impl Node {
     }
 
     /// Kills the node at the end of the run.
-    pub(super) async fn end(&self) {
+    pub(super) async fn teardown(&self) {
         if let Some(mut child) = self.child.lock().await.take() {
             // The process may have exited already.
             let _ = child.kill().await;

@@ -2,7 +2,7 @@
 //! starts empty.
 
 use super::process::{Launch, signal};
-use super::{Home, READY_WITHIN, temporary_dir};
+use super::{AddressBlock, READY_TIMEOUT, temporary_dir};
 use crate::clock;
 use crate::fabric::{Certificates, ExternalLinks};
 use anyhow::{Context, ensure};
@@ -54,19 +54,19 @@ fn require_tls(data: &Path, certificates: &Certificates) -> anyhow::Result<()> {
 }
 
 /// Returns the reason why Redis cannot run on this machine, if any.
-pub(crate) fn cannot_redis() -> Option<String> {
-    (!runs("redis-server")).then(|| "redis-server is not installed".to_owned())
+pub(crate) fn redis_skip_reason() -> Option<String> {
+    (!can_run("redis-server")).then(|| "redis-server is not installed".to_owned())
 }
 
 /// Returns the reason why PostgreSQL cannot run on this machine, if any.
-pub(crate) fn cannot_postgres() -> Option<String> {
-    if !runs("postgres") || !runs("initdb") {
+pub(crate) fn postgres_skip_reason() -> Option<String> {
+    if !can_run("postgres") || !can_run("initdb") {
         return Some("postgres and initdb are not in the path".to_owned());
     }
-    (rustix::process::geteuid().is_root() && !runs("setpriv")).then(|| "as root it needs setpriv".to_owned())
+    (rustix::process::geteuid().is_root() && !can_run("setpriv")).then(|| "as root it needs setpriv".to_owned())
 }
 
-fn runs(program: &str) -> bool {
+fn can_run(program: &str) -> bool {
     let asked = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     asked.is_ok_and(|status| status.success())
 }
@@ -84,7 +84,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the server does not start.
-    pub(super) async fn redis(dir: &Path, home: &Home) -> anyhow::Result<Self> {
+    pub(super) async fn redis(dir: &Path, home: &AddressBlock) -> anyhow::Result<Self> {
         let address = home.redis();
         let args =
             ["--save", "", "--appendonly", "no", "--protected-mode", "no", "--bind"].map(str::to_owned).into_iter();
@@ -104,7 +104,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the server does not start.
-    pub(super) async fn postgres(dir: &Path, home: &Home, tls: Option<&Certificates>) -> anyhow::Result<Self> {
+    pub(super) async fn postgres(dir: &Path, home: &AddressBlock, tls: Option<&Certificates>) -> anyhow::Result<Self> {
         let address = home.postgres();
         let folder = temporary_dir();
         std::fs::create_dir_all(&folder)?;
@@ -181,7 +181,7 @@ impl Server {
         *child = Some(self.launch.spawn()?);
         let began_us = clock::boot_us();
         while TcpStream::connect(self.address).await.is_err() {
-            ensure!(clock::since(began_us) < READY_WITHIN, "{} does not listen", self.launch.log.display());
+            ensure!(clock::since(began_us) < READY_TIMEOUT, "{} does not listen", self.launch.log.display());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
@@ -223,14 +223,14 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the server does not start, as for [`Server::start`].
-    pub(super) async fn mend(&self) -> anyhow::Result<()> {
+    pub(super) async fn heal(&self) -> anyhow::Result<()> {
         // The signal fails if the server is not running, in which case it is started below.
         let _ = self.signal(Signal::CONT).await;
         self.start().await
     }
 
     /// Terminates the server at the end of the run.
-    pub(super) async fn end(&self) {
+    pub(super) async fn teardown(&self) {
         // Resume first, because a paused process would not handle the signal. The process may have exited already.
         let _ = self.signal(Signal::CONT).await;
         let _ = self.kill().await;

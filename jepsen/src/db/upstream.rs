@@ -1,8 +1,8 @@
 //! Runs the scripted upstream as a separate process, sets its script, and collects the requests that it received.
 
 use super::process::Launch;
-use super::{Binaries, Home, READY_WITHIN};
-use crate::history::{Arrival, Pool, Recorder, What};
+use super::{AddressBlock, Binaries, READY_TIMEOUT};
+use crate::history::{Arrival, EventKind, Pool, Recorder};
 use anyhow::Context;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -52,7 +52,12 @@ impl Upstream {
     ///
     /// # Errors
     /// Returns an error if the upstream does not start.
-    pub(super) async fn start(binaries: &Binaries, dir: &Path, home: &Home, pools: &[Pool]) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        binaries: &Binaries,
+        dir: &Path,
+        home: &AddressBlock,
+        pools: &[Pool],
+    ) -> anyhow::Result<Self> {
         let address = home.upstream();
         let file = dir.join("upstream.address");
         let launch = Launch {
@@ -72,11 +77,11 @@ impl Upstream {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(READY_WITHIN, wait).await.context("the upstream did not come up")?;
+        tokio::time::timeout(READY_TIMEOUT, wait).await.context("the upstream did not come up")?;
         let http = reqwest::Client::builder().no_proxy().build()?;
         let upstream =
             Self { address, http, child: Mutex::new(Some(child)), pools: pools.to_vec(), collecting: Mutex::new(()) };
-        upstream.behave().await?;
+        upstream.reset_script().await?;
         Ok(upstream)
     }
 
@@ -84,7 +89,7 @@ impl Upstream {
     ///
     /// # Errors
     /// Returns an error if the upstream rejects the script.
-    pub(crate) async fn behave(&self) -> anyhow::Result<()> {
+    pub(crate) async fn reset_script(&self) -> anyhow::Result<()> {
         self.script(&script(&self.pools, &[])).await
     }
 
@@ -93,7 +98,7 @@ impl Upstream {
     ///
     /// # Errors
     /// Returns an error if the upstream rejects the script.
-    pub(crate) async fn misbehave(&self, replies: &[(u64, Value)]) -> anyhow::Result<()> {
+    pub(crate) async fn inject_responses(&self, replies: &[(u64, Value)]) -> anyhow::Result<()> {
         self.script(&script(&self.pools, replies)).await
     }
 
@@ -112,7 +117,7 @@ impl Upstream {
         let reply = self.http.post(self.url("take")).send().await?.error_for_status()?;
         for call in reply.json::<Vec<Call>>().await? {
             let (at_us, arrival) = call.into_arrival();
-            recorder.note_at(at_us, What::Arrival(arrival));
+            recorder.record_at(at_us, EventKind::Arrival(arrival));
         }
         Ok(())
     }
@@ -121,7 +126,7 @@ impl Upstream {
     ///
     /// # Errors
     /// Returns an error if the upstream does not respond.
-    pub(crate) async fn arrived(&self) -> anyhow::Result<u64> {
+    pub(crate) async fn arrival_count(&self) -> anyhow::Result<u64> {
         self.count("requests").await
     }
 
@@ -139,7 +144,7 @@ impl Upstream {
     }
 
     /// Kills the upstream.
-    pub(super) async fn end(&self) {
+    pub(super) async fn teardown(&self) {
         if let Some(mut child) = self.child.lock().await.take() {
             // The process may have exited already.
             let _ = child.kill().await;

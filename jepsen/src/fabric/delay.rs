@@ -1,7 +1,7 @@
 //! Simulates a slow link without the kernel's netem. The node's packets pass through user space over two tap devices,
 //! and a vde2 filter between the devices delays each packet.
 
-use super::namespaces::{PEERS, ip};
+use super::namespaces::{PEER_BRIDGE, ip};
 use crate::db::{Launch, temporary_dir};
 use anyhow::ensure;
 use std::path::Path;
@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::process::Child;
 
 /// The name prefix of the far device of a delayed link. The node's ID follows the prefix.
-const FAR: &str = "far";
-const LOOKS: u32 = 500;
+const FAR_DEVICE_PREFIX: &str = "far";
+const POLLS_MAX: u32 = 500;
 
 /// The slow link of one node.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Delay {
 }
 
 /// Returns the reason why this machine cannot delay links, if any.
-pub(super) fn cannot() -> Option<String> {
+pub(super) fn unsupported_reason() -> Option<String> {
     let has = |program: &str| {
         Command::new(program).arg("--help").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
     };
@@ -31,12 +31,12 @@ pub(super) fn cannot() -> Option<String> {
 
 /// Returns the number of packets that have passed through the active slow links. Links that have been removed do not
 /// count.
-pub(super) fn delayed() -> anyhow::Result<u64> {
+pub(super) fn delayed_packets() -> anyhow::Result<u64> {
     let devices = std::fs::read_to_string("/proc/self/net/dev")?;
     // The number of received packets is the second value after the device name.
     let packets = devices.lines().filter_map(|line| {
         let (name, numbers) = line.trim().split_once(':')?;
-        name.strip_prefix(FAR)?;
+        name.strip_prefix(FAR_DEVICE_PREFIX)?;
         numbers.split_whitespace().nth(1)?.parse::<u64>().ok()
     });
     Ok(packets.sum())
@@ -47,12 +47,12 @@ impl Delay {
     ///
     /// # Errors
     /// Returns an error if a device cannot be created or a program cannot be started.
-    pub(super) async fn begin(node: u64, ms: u64, jitter_ms: u64, dir: &Path) -> anyhow::Result<Self> {
+    pub(super) async fn start(node: u64, ms: u64, jitter_ms: u64, dir: &Path) -> anyhow::Result<Self> {
         // Socket paths must be short.
         let socket = temporary_dir().join(format!("slow{node}"));
         std::fs::create_dir_all(temporary_dir())?;
         let near = format!("near{node}");
-        let far = format!("{FAR}{node}");
+        let far = format!("{FAR_DEVICE_PREFIX}{node}");
         ip(&format!("tuntap add dev {near} mode tap"))?;
         ip(&format!("tuntap add dev {far} mode tap"))?;
         let launch = |program: &str, args: &[&str]| Launch {
@@ -67,7 +67,7 @@ impl Delay {
         let switch = launch("vde_switch", &["--hub", "--tap", &near, "--sock", &at]).spawn()?;
         let mut looks = 0;
         while !socket.join("ctl").exists() {
-            ensure!(looks < LOOKS, "vde_switch does not come up");
+            ensure!(looks < POLLS_MAX, "vde_switch does not come up");
             looks += 1;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -75,10 +75,10 @@ impl Delay {
         let delay = format!("{ms}+{jitter_ms}");
         let filter = launch("wirefilter", &["-v", &way, "-d", &delay]).spawn()?;
         ip(&format!("link add slow{node} type bridge"))?;
-        for device in [&near, &format!("{PEERS}{node}")] {
+        for device in [&near, &format!("{PEER_BRIDGE}{node}")] {
             ip(&format!("link set {device} master slow{node} up"))?;
         }
-        ip(&format!("link set {far} master {PEERS} up"))?;
+        ip(&format!("link set {far} master {PEER_BRIDGE} up"))?;
         ip(&format!("link set slow{node} up"))?;
         Ok(Self { node, switch, filter })
     }
@@ -87,12 +87,12 @@ impl Delay {
     ///
     /// # Errors
     /// Returns an error if a device cannot be changed.
-    pub(super) async fn end(mut self) -> anyhow::Result<()> {
+    pub(super) async fn stop(mut self) -> anyhow::Result<()> {
         let node = self.node;
-        ip(&format!("link set {PEERS}{node} master {PEERS}"))?;
+        ip(&format!("link set {PEER_BRIDGE}{node} master {PEER_BRIDGE}"))?;
         self.filter.kill().await?;
         self.switch.kill().await?;
-        for device in [format!("near{node}"), format!("{FAR}{node}"), format!("slow{node}")] {
+        for device in [format!("near{node}"), format!("{FAR_DEVICE_PREFIX}{node}"), format!("slow{node}")] {
             ip(&format!("link del {device}"))?;
         }
         Ok(())

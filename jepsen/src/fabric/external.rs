@@ -5,7 +5,7 @@
 
 use super::proxy::{Direction, Latency, Link, Route};
 use super::tls::Certificates;
-use crate::db::{Home, Setup};
+use crate::db::{AddressBlock, Setup};
 use crate::history::{Distance, Distances};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -54,7 +54,7 @@ impl ExternalLinks {
     ///
     /// # Errors
     /// Returns an error if an address cannot be bound or a certificate cannot be generated.
-    pub(crate) fn open(setup: &Setup, home: &Home, dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn open(setup: &Setup, home: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         let ip = home.upstream().ip();
         let certificates = Certificates::generate(dir, ip)?;
         let open = |port: u16, target: SocketAddr, distance: Distance, terminates_tls: bool| {
@@ -87,16 +87,16 @@ impl ExternalLinks {
     }
 
     /// Raises each link to at least this distance. The default restores the run's distances.
-    pub(crate) fn raise(&self, distances: &Distances) {
-        self.provider.responses.raise(latency(distances.provider));
-        self.postgres.responses.raise(latency(distances.postgres));
-        self.redis.responses.raise(latency(distances.redis));
-        self.clients.iter().for_each(|link| link.responses.raise(latency(distances.clients)));
+    pub(crate) fn raise_latency(&self, distances: &Distances) {
+        self.provider.responses.raise_latency(latency(distances.provider));
+        self.postgres.responses.raise_latency(latency(distances.postgres));
+        self.redis.responses.raise_latency(latency(distances.redis));
+        self.clients.iter().for_each(|link| link.responses.raise_latency(latency(distances.clients)));
     }
 
     /// Returns how many chunks were delayed beyond the run's distances.
-    pub(crate) fn delayed(&self) -> u64 {
+    pub(crate) fn delayed_chunks(&self) -> u64 {
         let links = [&self.provider, &self.postgres, &self.redis].into_iter().chain(&self.clients);
-        links.map(|link| link.responses.held_back()).sum()
+        links.map(|link| link.responses.affected_count()).sum()
     }
 }

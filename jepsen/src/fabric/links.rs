@@ -4,7 +4,7 @@
 //! the two nodes.
 
 use super::proxy::{Direction, Latency, Link, Route};
-use crate::db::Home;
+use crate::db::AddressBlock;
 use crate::history::Distance;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ impl Links {
     /// Returns an error if an address cannot be bound.
     pub(super) fn open(
         nodes: u64,
-        home: &Home,
+        home: &AddressBlock,
         distance: Distance,
         certificates: Option<PathBuf>,
     ) -> anyhow::Result<Self> {
@@ -51,7 +51,7 @@ impl Links {
     }
 
     /// Returns the address that a node uses to connect to a peer.
-    pub(super) fn way(&self, from: u64, to: u64) -> Option<SocketAddr> {
+    pub(super) fn dial_address(&self, from: u64, to: u64) -> Option<SocketAddr> {
         self.links.get(&(from, to)).map(|link| link.address)
     }
 
@@ -65,27 +65,27 @@ impl Links {
     }
 
     /// Delays all traffic between a node and its peers by `ms` milliseconds.
-    pub(super) fn slow(&self, node: u64, ms: u64) {
+    pub(super) fn add_delay(&self, node: u64, ms: u64) {
         for (pair, direction) in &self.directions {
             if pair.0 == node || pair.1 == node {
-                direction.slow(ms);
+                direction.add_delay(ms);
             }
         }
     }
 
     /// Raises every link to at least this distance.
-    pub(super) fn raise(&self, distance: Distance) {
-        self.directions.values().for_each(|direction| direction.raise(one_way(distance)));
+    pub(super) fn raise_latency(&self, distance: Distance) {
+        self.directions.values().for_each(|direction| direction.raise_latency(one_way(distance)));
     }
 
     /// Unblocks all traffic and restores the run's distance.
-    pub(super) fn mend(&self) {
+    pub(super) fn heal(&self) {
         self.directions.values().for_each(|direction| direction.set_cut(false));
-        self.raise(Distance::default());
+        self.raise_latency(Distance::default());
     }
 
     /// Returns the number of chunks or connections that have been blocked or delayed.
-    pub(super) fn held_back(&self) -> u64 {
-        self.directions.values().map(|direction| direction.held_back()).sum()
+    pub(super) fn affected_count(&self) -> u64 {
+        self.directions.values().map(|direction| direction.affected_count()).sum()
     }
 }

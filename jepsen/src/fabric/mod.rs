@@ -15,7 +15,7 @@ pub(crate) use external::ExternalLinks;
 pub(crate) use namespaces::{enter, is_inside};
 pub(crate) use tls::Certificates;
 
-use crate::db::{Home, Setup};
+use crate::db::{AddressBlock, Setup};
 use crate::history::Distance;
 use anyhow::Context;
 use links::Links;
@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 
 /// Which fabric a run was asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Choice {
+pub(crate) enum FabricKind {
     /// Namespaces where this machine can have them, else proxies.
     Auto,
     /// Namespaces or nothing.
@@ -49,31 +49,31 @@ impl Fabric {
     ///
     /// # Errors
     /// Returns an error if an address cannot be bound or a namespace cannot be created.
-    pub(crate) async fn open(setup: &Setup, home: &Home, dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) async fn open(setup: &Setup, home: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         if is_inside() {
             return Ok(Self::Namespaces(Namespaces::open(setup.nodes, home, dir).await?));
         }
         let certificates = (setup.tls && setup.nodes > 1).then(|| dir.join("certificates"));
         if let Some(dir) = &certificates {
-            namespaces::make_certificates(dir, setup.nodes)?;
+            namespaces::generate_certificates(dir, setup.nodes)?;
         }
         Ok(Self::Proxies(Links::open(setup.nodes, home, setup.distances.nodes, certificates)?))
     }
 
     /// Returns the address that a node uses to connect to a peer, if that differs from the peer's address in the
     /// cluster.
-    pub(crate) fn way(&self, from: u64, to: u64) -> Option<SocketAddr> {
+    pub(crate) fn dial_address(&self, from: u64, to: u64) -> Option<SocketAddr> {
         match self {
-            Self::Proxies(links) => links.way(from, to),
+            Self::Proxies(links) => links.dial_address(from, to),
             Self::Namespaces(_) => None,
         }
     }
 
     /// Returns the command prefix that runs a program in a node's network.
-    pub(crate) fn inside(&self, node: u64) -> Vec<OsString> {
+    pub(crate) fn command_prefix(&self, node: u64) -> Vec<OsString> {
         match self {
             Self::Proxies(_) => Vec::new(),
-            Self::Namespaces(namespaces) => namespaces.inside(node),
+            Self::Namespaces(namespaces) => namespaces.command_prefix(node),
         }
     }
 
@@ -81,8 +81,8 @@ impl Fabric {
     ///
     /// # Errors
     /// Returns an error if openssl fails.
-    pub(crate) fn certify(&self, member: u64) -> anyhow::Result<()> {
-        self.certificates().map_or(Ok(()), |dir| namespaces::make_certificates(&dir, member))
+    pub(crate) fn issue_certificate(&self, member: u64) -> anyhow::Result<()> {
+        self.certificates().map_or(Ok(()), |dir| namespaces::generate_certificates(&dir, member))
     }
 
     /// Replaces a member's certificate and returns the new certificate.
@@ -118,10 +118,10 @@ impl Fabric {
     ///
     /// # Errors
     /// Returns an error if this machine cannot add network delay.
-    pub(crate) async fn slow(&self, node: u64, ms: u64) -> anyhow::Result<()> {
+    pub(crate) async fn add_delay(&self, node: u64, ms: u64) -> anyhow::Result<()> {
         match self {
-            Self::Proxies(links) => links.slow(node, ms),
-            Self::Namespaces(namespaces) => namespaces.slow(node, ms, ms / 2).await?,
+            Self::Proxies(links) => links.add_delay(node, ms),
+            Self::Namespaces(namespaces) => namespaces.add_delay(node, ms, ms / 2).await?,
         }
         Ok(())
     }
@@ -130,27 +130,27 @@ impl Fabric {
     ///
     /// # Errors
     /// Returns an error if this machine cannot add network delay.
-    pub(crate) async fn raise(&self, distance: Distance) -> anyhow::Result<()> {
+    pub(crate) async fn raise_latency(&self, distance: Distance) -> anyhow::Result<()> {
         match self {
-            Self::Proxies(links) => links.raise(distance),
-            Self::Namespaces(namespaces) => namespaces.raise(distance).await?,
+            Self::Proxies(links) => links.raise_latency(distance),
+            Self::Namespaces(namespaces) => namespaces.raise_latency(distance).await?,
         }
         Ok(())
     }
 
     /// Returns the reason why this machine cannot delay links, if any.
-    pub(crate) fn cannot_slow() -> Option<String> {
-        if is_inside() { delay::cannot() } else { None }
+    pub(crate) fn delay_skip_reason() -> Option<String> {
+        if is_inside() { delay::unsupported_reason() } else { None }
     }
 
     /// Removes all partitions and injected delays.
     ///
     /// # Errors
     /// Returns an error if a rule cannot be removed.
-    pub(crate) async fn mend(&self) -> anyhow::Result<()> {
+    pub(crate) async fn heal(&self) -> anyhow::Result<()> {
         match self {
-            Self::Proxies(links) => links.mend(),
-            Self::Namespaces(namespaces) => namespaces.mend().await?,
+            Self::Proxies(links) => links.heal(),
+            Self::Namespaces(namespaces) => namespaces.heal().await?,
         }
         Ok(())
     }
@@ -160,10 +160,10 @@ impl Fabric {
     ///
     /// # Errors
     /// Returns an error if the counters cannot be read.
-    pub(crate) fn held_back(&self) -> anyhow::Result<u64> {
+    pub(crate) fn affected_count(&self) -> anyhow::Result<u64> {
         match self {
-            Self::Proxies(links) => Ok(links.held_back()),
-            Self::Namespaces(namespaces) => namespaces.held_back(),
+            Self::Proxies(links) => Ok(links.affected_count()),
+            Self::Namespaces(namespaces) => namespaces.affected_count(),
         }
     }
 }

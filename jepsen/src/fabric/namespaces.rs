@@ -7,7 +7,7 @@
 //! last process exits for any reason, and concurrent runs cannot conflict.
 
 use super::delay::Delay;
-use crate::db::{Home, Launch};
+use crate::db::{AddressBlock, Launch};
 use crate::history::Distance;
 use anyhow::{Context, ensure};
 use std::collections::BTreeMap;
@@ -22,25 +22,26 @@ use tokio::process::Child;
 use tokio::sync::Mutex;
 
 /// The environment variable that indicates that the harness has entered its namespace.
-const INSIDE: &str = "TOKLIGENCE_JEPSEN_INSIDE";
+const IN_NAMESPACE_ENV: &str = "TOKLIGENCE_JEPSEN_INSIDE";
 /// The bridge between peers.
-pub(super) const PEERS: &str = "peers";
+pub(super) const PEER_BRIDGE: &str = "peers";
 /// The bridge between nodes and everything else.
-const CLIENTS: &str = "clients";
+const CLIENT_BRIDGE: &str = "clients";
 /// A command that tests the machine's support for the network. It runs in a temporary namespace.
-const TRIAL: &str = "ip link add b0 type bridge && ip link add v0 type veth peer name v1 && nft add table bridge t0";
+const PROBE_COMMAND: &str =
+    "ip link add b0 type bridge && ip link add v0 type veth peer name v1 && nft add table bridge t0";
 const CERTIFICATES: &str = include_str!("../../config/cluster/certificates.sh");
 /// The maximum number of polls while waiting for a process to enter its namespace.
-const LOOKS: u32 = 500;
+const POLLS_MAX: u32 = 500;
 
 /// Returns whether the harness runs in its own namespace.
 pub(crate) fn is_inside() -> bool {
-    std::env::var_os(INSIDE).is_some()
+    std::env::var_os(IN_NAMESPACE_ENV).is_some()
 }
 
 /// Re-executes the harness in a new namespace, under the same process ID. Returns only on failure, with the reason.
 pub(crate) fn enter() -> String {
-    if let Some(reason) = cannot() {
+    if let Some(reason) = unsupported_reason() {
         return reason;
     }
     let program = match std::env::current_exe() {
@@ -51,12 +52,12 @@ pub(crate) fn enter() -> String {
         .args(["--net", "--"])
         .arg(program)
         .args(std::env::args_os().skip(1))
-        .env(INSIDE, "1")
+        .env(IN_NAMESPACE_ENV, "1")
         .exec();
     format!("unshare cannot be run: {error}")
 }
 
-fn cannot() -> Option<String> {
+fn unsupported_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("needs root".to_owned());
     }
@@ -66,7 +67,7 @@ fn cannot() -> Option<String> {
             return Some(format!("needs {program}"));
         }
     }
-    match Command::new("unshare").args(["--net", "sh", "-c", TRIAL]).stdout(Stdio::null()).output() {
+    match Command::new("unshare").args(["--net", "sh", "-c", PROBE_COMMAND]).stdout(Stdio::null()).output() {
         Ok(tried) if tried.status.success() => None,
         Ok(tried) => {
             let said = String::from_utf8_lossy(&tried.stderr);
@@ -96,18 +97,18 @@ impl Namespaces {
     ///
     /// # Errors
     /// Returns an error if one of the tools fails.
-    pub(super) async fn open(nodes: u64, home: &Home, dir: &Path) -> anyhow::Result<Self> {
+    pub(super) async fn open(nodes: u64, home: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         let certificates = dir.join("certificates");
-        make_certificates(&certificates, nodes)?;
+        generate_certificates(&certificates, nodes)?;
         // An earlier run in this process may have left bridges in the namespace.
-        for bridge in [PEERS, CLIENTS] {
+        for bridge in [PEER_BRIDGE, CLIENT_BRIDGE] {
             let _ = ip(&format!("link del {bridge}"));
             ip(&format!("link add {bridge} type bridge"))?;
             ip(&format!("link set {bridge} up"))?;
         }
         ip("link set lo up")?;
         for address in [home.upstream(), home.postgres(), home.redis()] {
-            ip(&format!("address add {}/24 dev {CLIENTS}", address.ip()))?;
+            ip(&format!("address add {}/24 dev {CLIENT_BRIDGE}", address.ip()))?;
         }
         let mut network = Self {
             certificates,
@@ -119,11 +120,11 @@ impl Namespaces {
         for node in 1..=nodes {
             network.add(node, home).await?;
         }
-        network.make_counters()?;
+        network.create_counters()?;
         Ok(network)
     }
 
-    async fn add(&mut self, node: u64, home: &Home) -> anyhow::Result<()> {
+    async fn add(&mut self, node: u64, home: &AddressBlock) -> anyhow::Result<()> {
         let launch = Launch {
             program: "unshare".into(),
             args: ["--net", "sleep", "infinity"].map(Into::into).into(),
@@ -135,29 +136,29 @@ impl Namespaces {
         let own = std::fs::read_link("/proc/self/ns/net")?;
         let mut looks = 0;
         while std::fs::read_link(format!("/proc/{id}/ns/net")).is_ok_and(|other| other == own) {
-            ensure!(looks < LOOKS, "no namespace for node {node}");
+            ensure!(looks < POLLS_MAX, "no namespace for node {node}");
             looks += 1;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         self.keepers.insert(node, (keeper, id));
-        self.inside_ip(node, "link set lo up")?;
-        for (bridge, address) in [(PEERS, home.peer(node)), (CLIENTS, home.http(node))] {
+        self.run_ip_on_node(node, "link set lo up")?;
+        for (bridge, address) in [(PEER_BRIDGE, home.peer(node)), (CLIENT_BRIDGE, home.http(node))] {
             ip(&format!("link add {bridge}{node} type veth peer name {bridge} netns {id}"))?;
             ip(&format!("link set {bridge}{node} master {bridge} up"))?;
-            self.inside_ip(node, &format!("address add {}/24 dev {bridge}", address.ip()))?;
-            self.inside_ip(node, &format!("link set {bridge} up"))?;
+            self.run_ip_on_node(node, &format!("address add {}/24 dev {bridge}", address.ip()))?;
+            self.run_ip_on_node(node, &format!("link set {bridge} up"))?;
         }
         Ok(())
     }
 
     /// Returns the command prefix that runs a program in a node's namespace.
-    pub(super) fn inside(&self, node: u64) -> Vec<OsString> {
+    pub(super) fn command_prefix(&self, node: u64) -> Vec<OsString> {
         let keeper = self.keepers.get(&node);
         keeper.map_or_else(Vec::new, |(_, id)| vec!["nsenter".into(), format!("--net=/proc/{id}/ns/net").into()])
     }
 
-    fn inside_ip(&self, node: u64, words: &str) -> anyhow::Result<()> {
-        let mut command: Vec<OsString> = self.inside(node);
+    fn run_ip_on_node(&self, node: u64, words: &str) -> anyhow::Result<()> {
+        let mut command: Vec<OsString> = self.command_prefix(node);
         command.push("ip".into());
         command.extend(words.split(' ').map(Into::into));
         run(Command::new(&command[0]).args(&command[1..]))
@@ -179,43 +180,43 @@ impl Namespaces {
     }
 
     /// Delays every packet between a node and its peers by `ms` milliseconds in each direction.
-    pub(super) async fn slow(&self, node: u64, ms: u64, jitter_ms: u64) -> anyhow::Result<()> {
-        let delay = Delay::begin(node, ms, jitter_ms, &self.dir).await?;
+    pub(super) async fn add_delay(&self, node: u64, ms: u64, jitter_ms: u64) -> anyhow::Result<()> {
+        let delay = Delay::start(node, ms, jitter_ms, &self.dir).await?;
         self.delays.lock().await.push(delay);
         Ok(())
     }
 
     /// Replaces all delays with this distance between every two nodes.
-    pub(super) async fn raise(&self, distance: Distance) -> anyhow::Result<()> {
+    pub(super) async fn raise_latency(&self, distance: Distance) -> anyhow::Result<()> {
         for delay in self.delays.lock().await.drain(..) {
-            delay.end().await?;
+            delay.stop().await?;
         }
         for &node in self.addresses.keys().filter(|_| !distance.is_zero()) {
             // A round trip passes the delays of both nodes twice.
-            self.slow(node, distance.round_trip_ms / 4, distance.jitter_ms / 4).await?;
+            self.add_delay(node, distance.round_trip_ms / 4, distance.jitter_ms / 4).await?;
         }
         Ok(())
     }
 
     /// Removes all partitions and delays.
-    pub(super) async fn mend(&self) -> anyhow::Result<()> {
+    pub(super) async fn heal(&self) -> anyhow::Result<()> {
         nft("flush chain bridge jepsen cuts")?;
-        self.raise(Distance::default()).await
+        self.raise_latency(Distance::default()).await
     }
 
     /// Returns the number of packets that have been dropped or delayed.
-    pub(super) fn held_back(&self) -> anyhow::Result<u64> {
+    pub(super) fn affected_count(&self) -> anyhow::Result<u64> {
         let listed = Command::new("nft").args(["list", "counters", "table", "bridge", "jepsen"]).output()?;
         ensure!(listed.status.success(), "nft lists no counters");
         let text = String::from_utf8_lossy(&listed.stdout).into_owned();
         let dropped = text
             .lines()
             .filter_map(|line| line.trim().strip_prefix("packets ")?.split(' ').next()?.parse::<u64>().ok());
-        Ok(dropped.sum::<u64>() + super::delay::delayed()?)
+        Ok(dropped.sum::<u64>() + super::delay::delayed_packets()?)
     }
 
     /// Creates a counter for each direction between each pair of nodes. The counters outlive the rules.
-    fn make_counters(&self) -> anyhow::Result<()> {
+    fn create_counters(&self) -> anyhow::Result<()> {
         let mut rules = "add table bridge jepsen\ndelete table bridge jepsen\nadd table bridge jepsen\n\
             add chain bridge jepsen cuts { type filter hook forward priority 0; }\n"
             .to_owned();
@@ -230,7 +231,7 @@ impl Namespaces {
 }
 
 /// Generates any missing certificates for the given number of members.
-pub(super) fn make_certificates(dir: &Path, nodes: u64) -> anyhow::Result<()> {
+pub(super) fn generate_certificates(dir: &Path, nodes: u64) -> anyhow::Result<()> {
     run(Command::new("sh").args(["-c", CERTIFICATES, "certificates.sh"]).arg(dir).arg(nodes.to_string()))
 }
 
@@ -245,7 +246,7 @@ pub(super) fn renew_certificate(dir: &Path, member: u64) -> anyhow::Result<Strin
     for other in 1..member {
         std::fs::write(fresh.join(format!("node-{other}.pem")), "-")?;
     }
-    make_certificates(&fresh, member)?;
+    generate_certificates(&fresh, member)?;
     let [key, certificate] = ["key", "pem"].map(|ending| format!("node-{member}.{ending}"));
     let text = std::fs::read_to_string(fresh.join(&certificate))?;
     for name in [key, certificate] {

@@ -1,7 +1,7 @@
 //! A TCP proxy for one link. It can delay each direction, cut it, and terminate TLS. A cut direction holds its bytes back as if
 //! packets were lost: nothing is closed or refused, so the peers have to detect the cut themselves.
 
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -54,13 +54,13 @@ impl Direction {
     }
 
     /// Raises the latency to at least this. The default restores the baseline.
-    pub(super) fn raise(&self, latency: Latency) {
+    pub(super) fn raise_latency(&self, latency: Latency) {
         self.raised.send_replace(latency);
     }
 
     /// Raises the latency to the baseline plus this many milliseconds.
-    pub(super) fn slow(&self, ms: u64) {
-        self.raise(Latency { fixed_us: self.baseline.fixed_us + ms * 1_000, ..self.baseline });
+    pub(super) fn add_delay(&self, ms: u64) {
+        self.raise_latency(Latency { fixed_us: self.baseline.fixed_us + ms * 1_000, ..self.baseline });
     }
 
     pub(super) fn latency(&self) -> Latency {
@@ -68,19 +68,19 @@ impl Direction {
     }
 
     /// Returns how many chunks or connections a fault has held back or delayed.
-    pub(super) fn held_back(&self) -> u64 {
+    pub(super) fn affected_count(&self) -> u64 {
         self.held_back.load(Ordering::Relaxed)
     }
 
     /// Draws the delay of one chunk.
-    fn delay_us(&self, chance: &mut Chance) -> u64 {
+    fn delay_us(&self, chance: &mut Rng) -> u64 {
         let latency = self.latency();
         self.held_back.fetch_add(u64::from(latency != self.baseline), Ordering::Relaxed);
-        latency.fixed_us + chance.within(0, latency.jitter_us)
+        latency.fixed_us + chance.range(0, latency.jitter_us)
     }
 
     /// Waits while the direction is cut.
-    async fn passes(&self) {
+    async fn wait_until_open(&self) {
         let mut is_cut = self.is_cut.subscribe();
         if *is_cut.borrow() {
             self.held_back.fetch_add(1, Ordering::Relaxed);
@@ -142,7 +142,7 @@ impl Drop for Link {
 }
 
 async fn connect(near: TcpStream, route: Route, seed: u64) {
-    route.there.passes().await;
+    route.there.wait_until_open().await;
     // If the target is down, the incoming connection is closed.
     let Ok(far) = TcpStream::connect(route.target).await else { return };
     // Nagle's algorithm would delay small messages. A failure here only adds latency.
@@ -160,8 +160,8 @@ async fn relay(mut near: TcpStream, far: impl AsyncRead + AsyncWrite, route: &Ro
     let handshake_us = route.there.latency().fixed_us + route.back.latency().fixed_us;
     tokio::select! {
         biased;
-        () = copy(near_read, far_write, &route.there, 0, Chance::of(seed, "there")) => {}
-        () = copy(far_read, near_write, &route.back, handshake_us, Chance::of(seed, "back")) => {}
+        () = copy(near_read, far_write, &route.there, 0, Rng::from_seed(seed, "there")) => {}
+        () = copy(far_read, near_write, &route.back, handshake_us, Rng::from_seed(seed, "back")) => {}
     }
 }
 
@@ -171,7 +171,7 @@ async fn copy(
     mut to: impl AsyncWrite + Unpin,
     direction: &Direction,
     mut first_delay_us: u64,
-    mut chance: Chance,
+    mut chance: Rng,
 ) {
     let (in_flight, mut arrivals) = mpsc::channel(CHUNKS_IN_FLIGHT);
     let read = async {
@@ -190,7 +190,7 @@ async fn copy(
             if let Some(due) = due {
                 tokio::time::sleep_until(due).await;
             }
-            direction.passes().await;
+            direction.wait_until_open().await;
             if chunk.is_empty() {
                 return;
             }
@@ -245,13 +245,13 @@ mod tests {
         far.write_all(b"2").await.unwrap();
         near.read_exact(&mut byte).await.unwrap();
         assert_eq!(&byte, b"2");
-        while there.held_back() == 0 {
+        while there.affected_count() == 0 {
             tokio::task::yield_now().await;
         }
         assert!(tokio::time::timeout(Duration::from_millis(50), far.read_exact(&mut byte)).await.is_err());
         there.set_cut(false);
         far.read_exact(&mut byte).await.unwrap();
-        assert_eq!((&byte, back.held_back()), (b"1", 0));
+        assert_eq!((&byte, back.affected_count()), (b"1", 0));
     }
 
     #[tokio::test]
@@ -266,6 +266,6 @@ mod tests {
         near.read_to_end(&mut received).await.unwrap();
         assert!(received == sent);
         assert!(started.elapsed() >= Duration::from_millis(80));
-        assert_eq!(back.held_back(), 0, "the baseline is not a fault");
+        assert_eq!(back.affected_count(), 0, "the baseline is not a fault");
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{Generator, Step};
 use crate::history::{Call, Chat};
-use crate::rng::Chance;
+use crate::rng::Rng;
 
 /// The parameters of a request mix.
 #[derive(Clone, Debug)]
@@ -23,10 +23,10 @@ pub(crate) struct Mix {
 }
 
 impl Generator for Mix {
-    fn next(&mut self, chance: &mut Chance) -> Step {
-        let max_tokens = chance.within(self.max_tokens.0, self.max_tokens.1);
+    fn next(&mut self, chance: &mut Rng) -> Step {
+        let max_tokens = chance.range(self.max_tokens.0, self.max_tokens.1);
         // Half of the requests use their whole reservation. The rest use less, so that refunds matter.
-        let output_tokens = if chance.one_in(2) { max_tokens } else { chance.within(1, max_tokens) };
+        let output_tokens = if chance.one_in(2) { max_tokens } else { chance.range(1, max_tokens) };
         let chat = Chat {
             model: chance.pick(&self.models).cloned().unwrap_or_default(),
             key: self.key.clone(),
@@ -34,7 +34,7 @@ impl Generator for Mix {
             max_tokens,
             output_tokens,
             stream: chance.one_in(2),
-            leaves_ms: chance.one_in(self.leaves_one_in).then(|| chance.within(5, 200)),
+            leaves_ms: chance.one_in(self.leaves_one_in).then(|| chance.range(5, 200)),
             fails: false,
         };
         Step { pause: chance.millis(self.pause_ms.0, self.pause_ms.1), not_before: None, call: Call::Chat(chat) }

@@ -9,15 +9,15 @@ mod sticky;
 mod waves;
 
 pub(crate) use mix::Mix;
-pub(crate) use outages::Weather;
-pub(crate) use purses::Purses;
+pub(crate) use outages::OutageGenerator;
+pub(crate) use purses::PurseGenerator;
 pub(crate) use registers::Registers;
-pub(crate) use revocation::Revoking;
-pub(crate) use sticky::Bound;
+pub(crate) use revocation::RevocationGenerator;
+pub(crate) use sticky::StickyClient;
 pub(crate) use waves::Waves;
 
 use crate::history::Call;
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::time::Duration;
 
 /// One step of a client.
@@ -34,7 +34,7 @@ pub(crate) struct Step {
 /// A source of steps for one client.
 pub(crate) trait Generator: Send {
     /// Returns the client's next step.
-    fn next(&mut self, chance: &mut Chance) -> Step;
+    fn next(&mut self, chance: &mut Rng) -> Step;
 
     /// Returns the ID of the only node that the client uses, starting at 1. `None` selects a random node for each
     /// operation.

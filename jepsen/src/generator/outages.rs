@@ -2,29 +2,29 @@
 
 use super::{Generator, Step};
 use crate::history::{Call, Chat};
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::time::Duration;
 
 const ROUND_MS: u128 = 15_000;
-const STORM_MS: u128 = 9_000;
+const OUTAGE_MS: u128 = 9_000;
 
 /// The generator for one client of the failing target.
 #[derive(Clone, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct OutageGenerator {
     model: String,
     key: String,
     at: Duration,
 }
 
-impl Weather {
+impl OutageGenerator {
     /// Creates a generator for the given model and key.
     pub(crate) fn new(model: &str, key: &str) -> Self {
         Self { model: model.to_owned(), key: key.to_owned(), at: Duration::ZERO }
     }
 }
 
-impl Generator for Weather {
-    fn next(&mut self, chance: &mut Chance) -> Step {
+impl Generator for OutageGenerator {
+    fn next(&mut self, chance: &mut Rng) -> Step {
         self.at += chance.millis(30, 300);
         let chat = Chat {
             model: self.model.clone(),
@@ -32,7 +32,7 @@ impl Generator for Weather {
             priority: 5,
             max_tokens: 20,
             output_tokens: 20,
-            fails: self.at.as_millis() % ROUND_MS < STORM_MS,
+            fails: self.at.as_millis() % ROUND_MS < OUTAGE_MS,
             ..Chat::default()
         };
         Step { pause: Duration::ZERO, not_before: Some(self.at), call: Call::Chat(chat) }

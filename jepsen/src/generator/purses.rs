@@ -1,36 +1,36 @@
 //! Generates requests that consume and refill purses (test quotas). At any time, all clients use the same purse.
 
 use super::{Generator, Step};
-use crate::client::{PURSE, PURSE_OUTPUT_TOKENS, PURSE_TAKE};
+use crate::client::{PURSE_OUTPUT_TOKENS, PURSE_REQUEST_TOKENS, PURSE_TOKENS};
 use crate::history::{Call, Chat};
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::time::Duration;
 
 /// The time for which each purse is used.
-const TERM: Duration = Duration::from_secs(20);
+const ROTATION_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The generator for one client of the purses.
 #[derive(Clone, Debug)]
-pub(crate) struct Purses {
+pub(crate) struct PurseGenerator {
     pool: String,
     names: Vec<String>,
     at: Duration,
 }
 
-impl Purses {
+impl PurseGenerator {
     /// Creates a generator for the given pool and purses.
     pub(crate) fn new(pool: &str, names: &[String]) -> Self {
         Self { pool: pool.to_owned(), names: names.to_vec(), at: Duration::ZERO }
     }
 }
 
-impl Generator for Purses {
-    fn next(&mut self, chance: &mut Chance) -> Step {
+impl Generator for PurseGenerator {
+    fn next(&mut self, chance: &mut Rng) -> Step {
         self.at += chance.millis(50, 450);
-        let turn = usize::try_from(self.at.as_secs() / TERM.as_secs()).unwrap_or(0);
+        let turn = usize::try_from(self.at.as_secs() / ROTATION_INTERVAL.as_secs()).unwrap_or(0);
         let key = self.names[turn % self.names.len()].clone();
         let call = if chance.one_in(12) {
-            Call::Refill { key, tokens: chance.within(1, PURSE / PURSE_TAKE) * PURSE_TAKE }
+            Call::Refill { key, tokens: chance.range(1, PURSE_TOKENS / PURSE_REQUEST_TOKENS) * PURSE_REQUEST_TOKENS }
         } else {
             Call::Chat(Chat {
                 model: self.pool.clone(),

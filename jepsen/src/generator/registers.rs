@@ -5,7 +5,7 @@
 
 use super::{Generator, Step};
 use crate::history::{Call, Register};
-use crate::rng::Chance;
+use crate::rng::Rng;
 
 /// The largest register value. The range is large enough that random values are distinct.
 const VALUE_MAX: u64 = 1_000_000_000;
@@ -20,10 +20,10 @@ pub(crate) struct Registers {
 }
 
 impl Generator for Registers {
-    fn next(&mut self, chance: &mut Chance) -> Step {
+    fn next(&mut self, chance: &mut Rng) -> Step {
         let register = chance.pick(&self.registers).cloned().unwrap_or_default();
-        let value = chance.within(1, VALUE_MAX);
-        let call = match chance.within(0, 3) {
+        let value = chance.range(1, VALUE_MAX);
+        let call = match chance.range(0, 3) {
             0 => Call::SetLimit { register, value },
             1 => Call::SwapLimit { register, from: 0, version: 0, value },
             _ => Call::GetLimit { register },

@@ -2,21 +2,21 @@
 
 use super::{Generator, Step};
 use crate::history::{Call, Chat};
-use crate::rng::Chance;
+use crate::rng::Rng;
 
 const USES_BEFORE: u64 = 4;
 const USES_AFTER: u64 = 6;
 
 /// The generator for one client, whose keys no other client uses.
 #[derive(Clone, Debug)]
-pub(crate) struct Revoking {
+pub(crate) struct RevocationGenerator {
     client: u64,
     model: String,
     key: u64,
     step: u64,
 }
 
-impl Revoking {
+impl RevocationGenerator {
     /// Creates the generator for the client with the given number.
     pub(crate) fn new(client: u64, model: &str) -> Self {
         Self { client, model: model.to_owned(), key: 0, step: 0 }
@@ -34,8 +34,8 @@ impl Revoking {
     }
 }
 
-impl Generator for Revoking {
-    fn next(&mut self, chance: &mut Chance) -> Step {
+impl Generator for RevocationGenerator {
+    fn next(&mut self, chance: &mut Rng) -> Step {
         let key = format!("revoking-{}-{}", self.client, self.key);
         let call = match self.step {
             0 => Call::CreateKey { key },

@@ -4,11 +4,11 @@
 //! paused node.
 
 use super::{Generator, Mix, Step};
-use crate::rng::Chance;
+use crate::rng::Rng;
 
 /// A client that is bound to one node.
 #[derive(Clone, Debug)]
-pub(crate) struct Bound {
+pub(crate) struct StickyClient {
     /// The node's ID, starting at 1.
     pub(crate) node: u64,
     /// The requests that the client sends.
@@ -18,8 +18,8 @@ pub(crate) struct Bound {
     pub(crate) comes_ms: Option<(u64, u64)>,
 }
 
-impl Generator for Bound {
-    fn next(&mut self, chance: &mut Chance) -> Step {
+impl Generator for StickyClient {
+    fn next(&mut self, chance: &mut Rng) -> Step {
         let step = self.mix.next(chance);
         match self.comes_ms.take() {
             Some((low, high)) => Step { pause: chance.millis(low, high), ..step },

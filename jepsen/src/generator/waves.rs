@@ -2,7 +2,7 @@
 
 use super::{Generator, Step};
 use crate::history::{Call, Chat};
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::time::Duration;
 
 /// The generator for one client that takes part in the waves.
@@ -17,7 +17,7 @@ pub(crate) struct Waves {
     /// This client's delay after the start of each wave.
     pub(crate) late: Duration,
     /// The random stream that schedules the waves. Clients with identical streams have the same waves.
-    pub(crate) tide: Chance,
+    pub(crate) tide: Rng,
     /// The start time of the current wave.
     pub(crate) at: Duration,
     /// The number of requests sent in the current wave.
@@ -25,7 +25,7 @@ pub(crate) struct Waves {
 }
 
 impl Generator for Waves {
-    fn next(&mut self, _: &mut Chance) -> Step {
+    fn next(&mut self, _: &mut Rng) -> Step {
         if self.made == self.calls {
             self.at += self.tide.millis(self.gap_ms.0, self.gap_ms.1);
             self.made = 0;

@@ -1,7 +1,7 @@
 //! A common view of pool and tenant limits and the requests that count toward them, so that checkers can treat both
 //! alike.
 
-use super::{Arrival, Call, Chat, FAIL_OPEN, Folded, Header, Pool};
+use super::{Arrival, Call, Chat, FAIL_OPEN, Header, Pool, RunHistory};
 use serde::{Deserialize, Serialize};
 
 /// The limits of a key, or of a user or team across all its keys. A value of 0 means no limit.
@@ -58,12 +58,12 @@ pub(crate) struct Limits<'a> {
     pub(crate) concurrent: u64,
     /// Whether demand always exceeds the limits.
     pub(crate) is_contended: bool,
-    counted: Counted<'a>,
+    counted: RequestSelector<'a>,
 }
 
 /// The selector for the requests that count toward a set of limits.
 #[derive(Clone, Copy, Debug)]
-enum Counted<'a> {
+enum RequestSelector<'a> {
     Pool(&'a Pool),
     Keys(&'a [String]),
 }
@@ -76,52 +76,52 @@ impl Tenant {
 }
 
 impl<'a> Limits<'a> {
-    fn of_pool(pool: &'a Pool) -> Self {
+    fn from_pool(pool: &'a Pool) -> Self {
         Self {
             name: pool.name.clone(),
             tokens: Bucket { per_sec: pool.tokens_per_sec, burst: pool.burst_tokens },
             requests: Bucket { per_sec: pool.rps, burst: pool.burst_requests },
             concurrent: pool.concurrent,
             is_contended: pool.is_contended,
-            counted: Counted::Pool(pool),
+            counted: RequestSelector::Pool(pool),
         }
     }
 
-    fn of_tenant(tenant: &'a Tenant) -> Self {
+    fn from_tenant(tenant: &'a Tenant) -> Self {
         Self {
             name: tenant.title(),
             tokens: Bucket { per_sec: tenant.tokens_per_sec, burst: tenant.burst_tokens },
             requests: Bucket { per_sec: tenant.rps, burst: tenant.burst_requests },
             concurrent: tenant.concurrent,
             is_contended: tenant.is_contended,
-            counted: Counted::Keys(&tenant.keys),
+            counted: RequestSelector::Keys(&tenant.keys),
         }
     }
 
     /// Returns whether the chat request counts toward these limits.
-    pub(crate) fn count_chat(&self, chat: &Chat) -> bool {
+    pub(crate) fn applies_to(&self, chat: &Chat) -> bool {
         match self.counted {
-            Counted::Pool(pool) => chat.model == pool.name,
-            Counted::Keys(keys) => keys.contains(&chat.key),
+            RequestSelector::Pool(pool) => chat.model == pool.name,
+            RequestSelector::Keys(keys) => keys.contains(&chat.key),
         }
     }
 }
 
-impl Folded {
+impl RunHistory {
     /// Returns the limits of every pool and tenant.
     pub(crate) fn limits(&self) -> Vec<Limits<'_>> {
         let Header { pools, tenants, .. } = &self.header;
-        pools.iter().map(Limits::of_pool).chain(tenants.iter().map(Limits::of_tenant)).collect()
+        pools.iter().map(Limits::from_pool).chain(tenants.iter().map(Limits::from_tenant)).collect()
     }
 
     /// Returns whether an upstream request that was active during the given time span counts toward the limits.
-    pub(crate) fn counts(&self, limits: &Limits<'_>, arrival: &Arrival, (from_us, to_us): (u64, u64)) -> bool {
+    pub(crate) fn counts_toward(&self, limits: &Limits<'_>, arrival: &Arrival, (from_us, to_us): (u64, u64)) -> bool {
         match limits.counted {
             // A `fail_open` pool has no limits without a majority.
-            Counted::Pool(pool) => {
-                arrival.model == pool.name && (pool.mode != FAIL_OPEN || self.in_calm(from_us, to_us))
+            RequestSelector::Pool(pool) => {
+                arrival.model == pool.name && (pool.mode != FAIL_OPEN || self.is_fault_free(from_us, to_us))
             }
-            Counted::Keys(keys) => arrival.op.and_then(|op| self.op(op)).is_some_and(|op| match &op.call {
+            RequestSelector::Keys(keys) => arrival.op.and_then(|op| self.op(op)).is_some_and(|op| match &op.call {
                 Call::Chat(chat) => keys.contains(&chat.key),
                 _ => false,
             }),

@@ -11,9 +11,9 @@ mod writer;
 
 pub(crate) use distance::{Distance, Distances};
 pub(crate) use limits::{Bucket, Limits, Tenant};
-pub(crate) use recovery::{Recovery, Returned};
+pub(crate) use recovery::{Recovery, ReturnedNode};
 pub(crate) use run_history::{
-    DISTANCE, Fault, Folded, MEMBER, Op, Outcome, POWER_LOSS, PROMOTE, Quota, RECOVER, REPLACE,
+    DISTANCE, Fault, MEMBER, Op, Outcome, POWER_LOSS, PROMOTE, Quota, RECOVER, REPLACE, RunHistory,
 };
 pub(crate) use writer::Recorder;
 
@@ -28,13 +28,13 @@ pub(crate) struct Event {
     pub(crate) at_us: u64,
     /// The content of the event.
     #[serde(flatten)]
-    pub(crate) what: What,
+    pub(crate) what: EventKind,
 }
 
 /// The content of a history event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub(crate) enum What {
+pub(crate) enum EventKind {
     /// The first event, which describes the run and its limits.
     Run(Header),
     /// A client starts an operation.
@@ -194,7 +194,7 @@ pub(crate) struct Header {
 }
 
 /// The name of the stage in which all faults are repaired and each pool receives a final request.
-pub(crate) const AFTERWARDS: &str = "afterwards";
+pub(crate) const FINAL_STAGE: &str = "afterwards";
 
 /// The degraded mode in which a pool has no limits without a majority.
 pub(crate) const FAIL_OPEN: &str = "fail_open";
@@ -322,7 +322,7 @@ pub(crate) struct Chat {
 #[serde(tag = "f", rename_all = "snake_case")]
 pub(crate) enum Value {
     /// A complete chat completion response.
-    Chat(Answer),
+    Chat(ChatResponse),
     /// A register was written, or a key was created or revoked.
     Set,
     /// A register was written, and the response included a version.
@@ -344,7 +344,7 @@ pub(crate) enum Value {
 
 /// The metadata from a chat completion response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Answer {
+pub(crate) struct ChatResponse {
     /// The value of the `x-request-id` header.
     pub(crate) request_id: String,
     /// The time that the request spent in the queue.

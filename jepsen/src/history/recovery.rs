@@ -5,7 +5,7 @@
 //! that it was replaced, so they can admit the capacity left under the old limits a second time. Such a run has several
 //! histories, and every guarantee must be met within each of them.
 
-use super::{Arrival, Call, Folded, Op, Outcome};
+use super::{Arrival, Call, Op, Outcome, RunHistory};
 use std::collections::BTreeMap;
 
 /// A recovery from the loss of a majority, in which one survivor continued as a new cluster.
@@ -21,7 +21,7 @@ pub(crate) struct Recovery {
 
 /// A node that came back after its cluster had been replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Returned {
+pub(crate) struct ReturnedNode {
     /// The ID of the node.
     pub(crate) node: u64,
     /// The time at which the node became reachable and could reach others.
@@ -32,7 +32,7 @@ pub(crate) struct Returned {
 
 /// The visibility of an event to one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum Visibility {
     /// The cluster knows of the event.
     Known,
     /// The event happened just before a recovery, so the cluster may have lost it.
@@ -41,26 +41,28 @@ enum Part {
     Foreign,
 }
 
-impl Folded {
+impl RunHistory {
     /// Returns the history of each cluster of the run, ending with the surviving cluster. A run without a recovery has
     /// one cluster.
     pub(crate) fn clusters(&self) -> Vec<Self> {
-        (0..=self.recoveries.len()).map(|cluster| self.of_cluster(cluster)).collect()
+        (0..=self.recoveries.len()).map(|cluster| self.for_cluster(cluster)).collect()
     }
 
-    fn of_cluster(&self, cluster: usize) -> Self {
-        let part = |node, at_us| self.part(cluster, node, at_us);
+    fn for_cluster(&self, cluster: usize) -> Self {
+        let part = |node, at_us| self.visibility(cluster, node, at_us);
         let ops = self.ops.iter().filter_map(|op| match part(op.node, op.invoked_us) {
-            Part::Foreign => None,
+            Visibility::Foreign => None,
             // An operation that started earlier may have ended just before the recovery.
-            Part::Known if part(op.node, op.ended_us.unwrap_or(u64::MAX)) != Part::Unsure => Some(op.clone()),
-            Part::Known | Part::Unsure => Some(doubted(op)),
+            Visibility::Known if part(op.node, op.ended_us.unwrap_or(u64::MAX)) != Visibility::Unsure => {
+                Some(op.clone())
+            }
+            Visibility::Known | Visibility::Unsure => Some(with_unknown_outcome(op)),
         });
         let arrivals = self.arrivals.iter().filter(|(at_us, arrival)| {
             let node = arrival.op.and_then(|op| self.op(op)).map_or(0, |op| op.node);
-            part(node, *at_us) == Part::Known
+            part(node, *at_us) == Visibility::Known
         });
-        let states = self.states.iter().filter(|(at_us, state)| part(state.node, *at_us) == Part::Known);
+        let states = self.states.iter().filter(|(at_us, state)| part(state.node, *at_us) == Visibility::Known);
         Self {
             header: self.header.clone(),
             ops: ops.collect(),
@@ -74,23 +76,23 @@ impl Folded {
     }
 
     /// Returns the visibility to a cluster of what a node did at the given time.
-    fn part(&self, cluster: usize, node: u64, at_us: u64) -> Part {
+    fn visibility(&self, cluster: usize, node: u64, at_us: u64) -> Visibility {
         // `then` is the newest cluster at that time, and `own` is the cluster that the node belonged to.
         let then = self.recoveries.iter().take_while(|recovery| recovery.at_us <= at_us).count();
         let is_old = |recovery: &Recovery| recovery.lost.get(&node).is_some_and(|until_us| at_us < *until_us);
         let own = if self.recoveries[..then].last().is_some_and(is_old) { then - 1 } else { then };
         match own {
-            own if own == cluster => Part::Known,
-            own if own > cluster || own < then => Part::Foreign,
-            own if at_us < self.recoveries[own].sure_us => Part::Known,
-            _ => Part::Unsure,
+            own if own == cluster => Visibility::Known,
+            own if own > cluster || own < then => Visibility::Foreign,
+            own if at_us < self.recoveries[own].sure_us => Visibility::Known,
+            _ => Visibility::Unsure,
         }
     }
 }
 
 /// Returns a copy of an operation that a cluster may have lost. The original result is discarded, because it no longer
 /// proves anything.
-fn doubted(op: &Op) -> Op {
+fn with_unknown_outcome(op: &Op) -> Op {
     let lost = "lost with a majority".to_owned();
     let outcome = match (&op.call, &op.outcome) {
         (Call::GetLimit { .. }, _) | (_, Outcome::Fail(_)) => Outcome::Fail(lost),
@@ -106,7 +108,7 @@ mod tests {
 
     /// Builds a history in which nodes 1 and 2 are lost at 100 and node 3 recovers at 200. Nodes 1 and 2 rejoin as new
     /// members at 300 and 400.
-    fn history(ops: &[(u64, u64, u64)]) -> Folded {
+    fn history(ops: &[(u64, u64, u64)]) -> RunHistory {
         let op = |(id, &(node, invoked_us, ended_us)): (usize, &(u64, u64, u64))| Op {
             id: id as u64,
             node,
@@ -119,12 +121,12 @@ mod tests {
         let ops: Vec<Op> = ops.iter().enumerate().map(op).collect();
         let arrival = |op: &Op| (op.invoked_us, Arrival { op: Some(op.id), ..Arrival::default() });
         let arrivals = ops.iter().map(arrival).collect();
-        Folded { ops, arrivals, recoveries: vec![recovery], ..Folded::default() }
+        RunHistory { ops, arrivals, recoveries: vec![recovery], ..RunHistory::default() }
     }
 
     /// Returns, for each cluster, the operations that it knows of and the operations that it may have lost.
     fn known(ops: &[(u64, u64, u64)]) -> Vec<(Vec<u64>, Vec<u64>)> {
-        let ids = |cluster: &Folded, sure: bool| {
+        let ids = |cluster: &RunHistory, sure: bool| {
             let ops = cluster.ops.iter().filter(|op| matches!(op.outcome, Outcome::Ok(_)) == sure);
             ops.map(|op| op.id).collect()
         };
@@ -148,7 +150,7 @@ mod tests {
 
     #[test]
     fn without_a_recovery_there_is_one_history() {
-        let history = Folded { recoveries: Vec::new(), ..history(&[(1, 10, 20), (2, 500, 600)]) };
+        let history = RunHistory { recoveries: Vec::new(), ..history(&[(1, 10, 20), (2, 500, 600)]) };
         assert_eq!(history.clusters().len(), 1);
         assert_eq!(history.clusters()[0].ops.len(), 2);
     }

@@ -1,6 +1,6 @@
 //! The history in the form that checkers use, with each operation joined to its outcome and each fault to its phases.
 
-use super::{Arrival, Call, Event, Header, NodeState, Phase, Recovery, Returned, Row, Value, What};
+use super::{Arrival, Call, Event, EventKind, Header, NodeState, Phase, Recovery, ReturnedNode, Row, Value};
 use anyhow::Context;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -25,10 +25,10 @@ const DISK_FAILS: [&str; 2] = ["disk-full", "sync-fails"];
 const AFTERMATH_US: u64 = 3_000_000;
 
 /// The maximum delay with which a client on a busy machine reads data that a process sent before it was killed.
-const READ_US: u64 = 500_000;
+const READ_DELAY_US: u64 = 500_000;
 
 /// An upper bound on the time until a journal is synced on a busy machine.
-const JOURNAL_US: u64 = 2_000_000;
+const JOURNAL_SYNC_US: u64 = 2_000_000;
 
 /// The name of a nemesis that shuts a node down gracefully and then deletes its data. `PROMOTE` does the same.
 pub(crate) const MEMBER: &str = "member";
@@ -38,7 +38,7 @@ pub(crate) const PROMOTE: &str = "promote";
 const POSTGRES: &str = "postgres";
 
 /// An upper bound on the time until a journaled usage record reaches the database, even after a database outage.
-const SHIPPED_US: u64 = 15_000_000;
+const SHIPPING_DELAY_US: u64 = 15_000_000;
 
 /// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +104,7 @@ pub(crate) struct Quota {
 
 /// All the data that checkers can use.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Folded {
+pub(crate) struct RunHistory {
     /// The configuration of the run.
     pub(crate) header: Header,
     /// The operations, in order of start time.
@@ -122,7 +122,7 @@ pub(crate) struct Folded {
     /// The recoveries from the loss of a majority, in order.
     pub(crate) recoveries: Vec<Recovery>,
     /// The nodes that came back after their cluster had been replaced.
-    pub(crate) returned: Vec<Returned>,
+    pub(crate) returned: Vec<ReturnedNode>,
     /// The machine's longest stall.
     pub(crate) stall_us: u64,
     /// The error of a node that did not come back after the faults, and whether the node exited on its own.
@@ -131,7 +131,7 @@ pub(crate) struct Folded {
     pub(crate) stages: Vec<(u64, String)>,
 }
 
-impl Folded {
+impl RunHistory {
     /// Reads a history file.
     ///
     /// # Errors
@@ -142,11 +142,11 @@ impl Folded {
             serde_json::from_str(line).with_context(|| format!("{}:{}: no event", path.display(), number + 1))
         };
         let events: Vec<Event> = text.lines().enumerate().map(line).collect::<anyhow::Result<_>>()?;
-        Ok(Self::of(&events))
+        Ok(Self::from_events(&events))
     }
 
     /// Builds the history from a list of events.
-    pub(crate) fn of(events: &[Event]) -> Self {
+    pub(crate) fn from_events(events: &[Event]) -> Self {
         let mut folded = Self::default();
         let mut ops: BTreeMap<u64, Op> = BTreeMap::new();
         let mut faults: BTreeMap<u64, Fault> = BTreeMap::new();
@@ -158,17 +158,17 @@ impl Folded {
         for Event { at_us, what } in events {
             let at_us = *at_us;
             match what {
-                What::Run(header) => folded.header = header.clone(),
-                What::Invoke { op, node, call, .. } => {
+                EventKind::Run(header) => folded.header = header.clone(),
+                EventKind::Invoke { op, node, call, .. } => {
                     let outcome = Outcome::Unknown("never ended".to_owned());
                     let call = call.clone();
                     let begun = Op { id: *op, node: *node, call, invoked_us: at_us, ended_us: None, outcome };
                     ops.insert(*op, begun);
                 }
-                What::Ok { op, value } => end(op, at_us, Outcome::Ok(value.clone()), &mut ops),
-                What::Fail { op, error } => end(op, at_us, Outcome::Fail(error.clone()), &mut ops),
-                What::Info { op, error } => end(op, at_us, Outcome::Unknown(error.clone()), &mut ops),
-                What::Fault { fault, nemesis, phase, nodes, note } => {
+                EventKind::Ok { op, value } => end(op, at_us, Outcome::Ok(value.clone()), &mut ops),
+                EventKind::Fail { op, error } => end(op, at_us, Outcome::Fail(error.clone()), &mut ops),
+                EventKind::Info { op, error } => end(op, at_us, Outcome::Unknown(error.clone()), &mut ops),
+                EventKind::Fault { fault, nemesis, phase, nodes, note } => {
                     let fault = faults.entry(*fault).or_insert_with(|| Fault {
                         nemesis: nemesis.clone(),
                         nodes: Vec::new(),
@@ -180,29 +180,29 @@ impl Folded {
                     });
                     fault.advance(at_us, *phase, nodes, note);
                 }
-                What::Arrival(arrival) => folded.arrivals.push((at_us, arrival.clone())),
-                What::Row(row) => folded.rows.push(row.clone()),
-                What::Stall { us } => folded.stall_us = folded.stall_us.max(*us),
-                What::Node(state) => folded.states.push((at_us, state.clone())),
-                What::Quota { key, keys, price, limit, left } => {
+                EventKind::Arrival(arrival) => folded.arrivals.push((at_us, arrival.clone())),
+                EventKind::Row(row) => folded.rows.push(row.clone()),
+                EventKind::Stall { us } => folded.stall_us = folded.stall_us.max(*us),
+                EventKind::Node(state) => folded.states.push((at_us, state.clone())),
+                EventKind::Quota { key, keys, price, limit, left } => {
                     let keys = if keys.is_empty() { vec![key.clone()] } else { keys.clone() };
                     folded.quotas.push(Quota { key: key.clone(), keys, price: *price, limit: *limit, left: *left });
                 }
-                What::Recovered { sure_us, lost } => {
+                EventKind::Recovered { sure_us, lost } => {
                     let lost = lost.iter().map(|&node| (node, u64::MAX)).collect();
                     folded.recoveries.push(Recovery { at_us, sure_us: *sure_us, lost });
                 }
-                What::Returned { node, reached_us, ended_us } => {
-                    folded.returned.push(Returned { node: *node, reached_us: *reached_us, ended_us: *ended_us });
+                EventKind::Returned { node, reached_us, ended_us } => {
+                    folded.returned.push(ReturnedNode { node: *node, reached_us: *reached_us, ended_us: *ended_us });
                 }
-                What::Rejoined { node } => {
+                EventKind::Rejoined { node } => {
                     let until_us = folded.recoveries.last_mut().and_then(|last| last.lost.get_mut(node));
                     if let Some(until_us) = until_us {
                         *until_us = at_us;
                     }
                 }
-                What::Unmended { error, ended } => folded.unmended = Some((error.clone(), *ended)),
-                What::Stage { name } => folded.stages.push((at_us, name.clone())),
+                EventKind::Unmended { error, ended } => folded.unmended = Some((error.clone(), *ended)),
+                EventKind::Stage { name } => folded.stages.push((at_us, name.clone())),
             }
         }
         folded.ops = ops.into_values().collect();
@@ -217,12 +217,12 @@ impl Folded {
     }
 
     /// Returns the time at which the first client operation started.
-    pub(crate) fn began_us(&self) -> u64 {
+    pub(crate) fn start_us(&self) -> u64 {
         self.ops.first().map_or(0, |op| op.invoked_us)
     }
 
     /// Returns whether no fault was active between two times or shortly before.
-    pub(crate) fn in_calm(&self, from_us: u64, to_us: u64) -> bool {
+    pub(crate) fn is_fault_free(&self, from_us: u64, to_us: u64) -> bool {
         let touches = |fault: &Fault| {
             let over_us = fault.to_us.map_or(u64::MAX, |to_us| to_us + AFTERMATH_US);
             fault.from_us <= to_us && from_us <= over_us
@@ -240,11 +240,11 @@ impl Folded {
     /// or disk soon afterward.
     pub(crate) fn lost_rows(&self) -> Vec<(u64, RangeInclusive<u64>)> {
         let spans = self.faults.iter().filter_map(|fault| {
-            let lag_us = self.takes_rows(fault)?;
+            let lag_us = self.loss_window_us(fault)?;
             let until_us = match fault.nemesis.as_str() {
                 // Nodes that come back after a recovery may also respond to requests before they exit.
                 MEMBER | PROMOTE | RECOVER => fault.to_us,
-                _ => fault.struck_us.map(|at_us| at_us + READ_US),
+                _ => fault.struck_us.map(|at_us| at_us + READ_DELAY_US),
             };
             let span = fault.from_us.saturating_sub(lag_us)..=until_us.unwrap_or(u64::MAX);
             Some(fault.nodes.iter().map(move |&node| (node, span.clone())))
@@ -254,9 +254,9 @@ impl Folded {
 
     /// Returns the length of the period before a fault whose usage records the fault can destroy, or `None` if it
     /// destroys none.
-    fn takes_rows(&self, fault: &Fault) -> Option<u64> {
+    fn loss_window_us(&self, fault: &Fault) -> Option<u64> {
         if fault.nemesis == POWER_LOSS {
-            return Some(JOURNAL_US);
+            return Some(JOURNAL_SYNC_US);
         }
         let ends_well = [MEMBER, PROMOTE].contains(&fault.nemesis.as_str());
         if !ends_well && ![REPLACE, RECOVER].contains(&fault.nemesis.as_str()) {
@@ -278,7 +278,7 @@ impl Folded {
         let is_before = |other: &&Fault| other.from_us < fault.from_us;
         let of_node = |other: &&Fault| other.nodes.iter().any(|node| fault.nodes.contains(node));
         let others = self.faults.iter().rev().filter(is_before).filter(of_node);
-        others.fold(fault.from_us.saturating_sub(SHIPPED_US), |since_us, other| match other.to_us {
+        others.fold(fault.from_us.saturating_sub(SHIPPING_DELAY_US), |since_us, other| match other.to_us {
             Some(over_us) if over_us >= since_us => since_us.saturating_sub(over_us - other.from_us),
             _ => since_us,
         })
@@ -290,7 +290,7 @@ impl Folded {
         self.faults
             .iter()
             .filter(of_node)
-            .any(|fault| fault.from_us <= at_us + JOURNAL_US && fault.to_us.is_none_or(|to_us| at_us <= to_us))
+            .any(|fault| fault.from_us <= at_us + JOURNAL_SYNC_US && fault.to_us.is_none_or(|to_us| at_us <= to_us))
     }
 
     /// Returns whether any node's journal may differ from what the ledger has charged, in either direction.
@@ -323,7 +323,7 @@ impl Fault {
 
 impl Op {
     /// Returns the response if the operation is a chat completion that was received completely.
-    pub(crate) fn answer(&self) -> Option<&super::Answer> {
+    pub(crate) fn response(&self) -> Option<&super::ChatResponse> {
         match &self.outcome {
             Outcome::Ok(Value::Chat(answer)) => Some(answer),
             _ => None,
@@ -333,7 +333,7 @@ impl Op {
 
 impl Arrival {
     /// Returns whether the upstream reported token usage.
-    pub(crate) fn tells_usage(&self) -> bool {
+    pub(crate) fn has_usage(&self) -> bool {
         self.prompt_tokens.is_some() && self.completion_tokens.is_some()
     }
 

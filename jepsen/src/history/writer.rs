@@ -1,6 +1,6 @@
 //! Writes the history to a file during the run, and keeps a copy in memory for the checkers.
 
-use super::{Call, Event, Folded, Outcome, Phase, What};
+use super::{Call, Event, EventKind, Outcome, Phase, RunHistory};
 use crate::clock;
 use anyhow::Context;
 use parking_lot::Mutex;
@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The shared log in which all parts of the harness record their actions and observations.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    book: Mutex<Book>,
+    book: Mutex<RecorderState>,
     next_op: AtomicU64,
     next_fault: AtomicU64,
 }
 
 #[derive(Debug)]
-struct Book {
+struct RecorderState {
     file: BufWriter<File>,
     events: Vec<Event>,
     /// The first write error, after which the history is incomplete.
@@ -32,17 +32,17 @@ impl Recorder {
     /// Returns an error if the file cannot be created.
     pub(crate) fn new(path: &Path) -> anyhow::Result<Self> {
         let file = File::create(path).with_context(|| format!("cannot make {}", path.display()))?;
-        let book = Book { file: BufWriter::new(file), events: Vec::new(), broken: None };
+        let book = RecorderState { file: BufWriter::new(file), events: Vec::new(), broken: None };
         Ok(Self { book: Mutex::new(book), next_op: AtomicU64::new(1), next_fault: AtomicU64::new(1) })
     }
 
     /// Records an event at the current time.
-    pub(crate) fn note(&self, what: What) {
-        self.note_at(clock::boot_us(), what);
+    pub(crate) fn record(&self, what: EventKind) {
+        self.record_at(clock::boot_us(), what);
     }
 
     /// Records an event with the given timestamp.
-    pub(crate) fn note_at(&self, at_us: u64, what: What) {
+    pub(crate) fn record_at(&self, at_us: u64, what: EventKind) {
         let event = Event { at_us, what };
         let mut guard = self.book.lock();
         let book = &mut *guard;
@@ -55,23 +55,23 @@ impl Recorder {
     }
 
     /// Records the start of a client operation and returns the operation's ID.
-    pub(crate) fn begin(&self, process: u64, node: u64, call: impl FnOnce(u64) -> Call) -> u64 {
+    pub(crate) fn start_op(&self, process: u64, node: u64, call: impl FnOnce(u64) -> Call) -> u64 {
         let op = self.next_op.fetch_add(1, Ordering::Relaxed);
-        self.note(What::Invoke { op, process, node, call: call(op) });
+        self.record(EventKind::Invoke { op, process, node, call: call(op) });
         op
     }
 
     /// Records the outcome of an operation.
-    pub(crate) fn end(&self, op: u64, outcome: Outcome) {
-        self.note(match outcome {
-            Outcome::Ok(value) => What::Ok { op, value },
-            Outcome::Fail(error) => What::Fail { op, error },
-            Outcome::Unknown(error) => What::Info { op, error },
+    pub(crate) fn finish_op(&self, op: u64, outcome: Outcome) {
+        self.record(match outcome {
+            Outcome::Ok(value) => EventKind::Ok { op, value },
+            Outcome::Fail(error) => EventKind::Fail { op, error },
+            Outcome::Unknown(error) => EventKind::Info { op, error },
         });
     }
 
     /// Allocates an ID for a new fault.
-    pub(crate) fn fault(&self) -> u64 {
+    pub(crate) fn next_fault_id(&self) -> u64 {
         self.next_fault.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -79,12 +79,12 @@ impl Recorder {
     pub(crate) fn phase(&self, fault: u64, nemesis: &str, phase: Phase, nodes: &[u64], note: impl Into<String>) {
         let nemesis = nemesis.to_owned();
         let nodes = nodes.to_vec();
-        self.note(What::Fault { fault, nemesis, phase, nodes, note: note.into() });
+        self.record(EventKind::Fault { fault, nemesis, phase, nodes, note: note.into() });
     }
 
     /// Records that the run reached a new stage.
     pub(crate) fn stage(&self, name: &str) {
-        self.note(What::Stage { name: name.to_owned() });
+        self.record(EventKind::Stage { name: name.to_owned() });
     }
 
     /// Returns the number of operations that have started.
@@ -96,12 +96,12 @@ impl Recorder {
     ///
     /// # Errors
     /// Returns an error if an event could not be written.
-    pub(crate) fn finish(&self) -> anyhow::Result<Folded> {
+    pub(crate) fn finish(&self) -> anyhow::Result<RunHistory> {
         let mut book = self.book.lock();
         book.file.flush().context("the history cannot be written")?;
         if let Some(error) = book.broken.take() {
             return Err(error).context("the history cannot be written");
         }
-        Ok(Folded::of(&book.events))
+        Ok(RunHistory::from_events(&book.events))
     }
 }

@@ -1,9 +1,9 @@
 //! Nemeses that damage the files of a stopped node with a lost disk, a torn write or a flipped bit. A node must never
 //! serve from data that it cannot trust.
 
-use super::{Case, Needs, Nemesis, Victim, always};
-use crate::db::Ended;
-use crate::rng::Chance;
+use super::{Injection, Nemesis, Requirement, Victim, never_skip};
+use crate::db::EarlyExit;
+use crate::rng::Rng;
 use anyhow::{Context, bail};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -11,30 +11,30 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The time within which a node that cannot start must exit.
-const REFUSED_WITHIN: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The exit code of a start that cannot succeed.
-const CANNOT_START: i32 = 2;
+const EXIT_START_FAILED: i32 = 2;
 
 /// The nemesis that starts a node without its data directory.
 pub(super) const LOST_DISK: Nemesis = Nemesis {
     name: "lost-disk",
     about: "a member starts with an empty disk, must refuse, and gets its disk back",
     cannot: |ground| (ground.nodes < 3).then(|| "a group of one begins anew with an empty disk".to_owned()),
-    needs: Needs::Nothing,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
             let away = victim.data.with_extension("away");
             fs::rename(&victim.data, &away)?;
-            victim.begin().await?;
-            let ended = victim.wait_exit(REFUSED_WITHIN).await;
+            victim.spawn().await?;
+            let ended = victim.wait_exit(EXIT_TIMEOUT).await;
             match &ended {
-                Ok(status) if status.code() == Some(CANNOT_START) => {
-                    case.struck(&[victim.id], "refused to start on an empty disk");
+                Ok(status) if status.code() == Some(EXIT_START_FAILED) => {
+                    case.record_effect(&[victim.id], "refused to start on an empty disk");
                 }
-                Ok(status) => case.broken(format!("a member with an empty disk ended with {status}")),
-                Err(_) => case.broken("a member with an empty disk runs"),
+                Ok(status) => case.record_violation(format!("a member with an empty disk ended with {status}")),
+                Err(_) => case.record_violation("a member with an empty disk runs"),
             }
             if ended.is_err() {
                 victim.kill().await?;
@@ -50,33 +50,33 @@ pub(super) const LOST_DISK: Nemesis = Nemesis {
 pub(super) const TORN_TAIL: Nemesis = Nemesis {
     name: "torn-tail",
     about: "kill -9, and half a record stands at the end of the usage journal",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
-            let file = last(&victim.data.join("usage"), |name| name != "lock" && name != "position")?;
+            let file = last_file(&victim.data.join("usage"), |name| name != "lock" && name != "position")?;
             // Append the beginning of the file again, as if a write had been interrupted.
             let content = fs::read(&file)?;
-            let half = &content[..usize::try_from(chance.within(1, 12))?.min(content.len())];
+            let half = &content[..usize::try_from(chance.range(1, 12))?.min(content.len())];
             OpenOptions::new().write(true).open(&file)?.write_all_at(half, content.len() as u64)?;
             victim.start().await?;
-            case.struck(&[victim.id], format!("{} bytes too many", half.len()));
+            case.record_effect(&[victim.id], format!("{} bytes too many", half.len()));
             Ok(())
         })
     },
 };
 
 /// The nemesis that flips a bit in the Raft log.
-pub(super) const BIT_OF_LOG: Nemesis = Nemesis {
+pub(super) const LOG_BIT_FLIP: Nemesis = Nemesis {
     name: "bit-of-log",
     about: "kill -9, and a bit of the log has flipped: the node refuses, or had no use for it",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
             let file = victim.data.join("raft").join("db");
             flip(case, chance, &victim, &file).await
@@ -85,16 +85,16 @@ pub(super) const BIT_OF_LOG: Nemesis = Nemesis {
 };
 
 /// The nemesis that flips a bit in the newest snapshot.
-pub(super) const BIT_OF_SNAPSHOT: Nemesis = Nemesis {
+pub(super) const SNAPSHOT_BIT_FLIP: Nemesis = Nemesis {
     name: "bit-of-snapshot",
     about: "kill -9, and a bit of the snapshot has flipped: the node refuses, or had no use for it",
-    cannot: always,
-    needs: Needs::Snapshots,
+    cannot: never_skip,
+    needs: Requirement::Snapshots,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
-            match last(&victim.data.join("snapshots"), |_| true) {
+            match last_file(&victim.data.join("snapshots"), |_| true) {
                 Ok(file) => flip(case, chance, &victim, &file).await,
                 Err(error) => {
                     victim.start().await?;
@@ -109,12 +109,12 @@ pub(super) const BIT_OF_SNAPSHOT: Nemesis = Nemesis {
 ///
 /// If the node fails to start, its original data is restored, which is safe because it has not taken part in the
 /// cluster. If the node starts, it is killed and the bit is flipped back if it is still there.
-async fn flip(case: &Case<'_>, chance: &mut Chance, victim: &Victim, file: &Path) -> anyhow::Result<()> {
+async fn flip(case: &Injection<'_>, chance: &mut Rng, victim: &Victim, file: &Path) -> anyhow::Result<()> {
     let content = fs::read(file)?;
     // Most of a log file may be empty space.
     let used: Vec<usize> = (0..content.len()).filter(|at| content[*at] != 0).collect();
     let at = *chance.pick(&used).context("the file is empty")?;
-    let wrong = content[at] ^ (1 << chance.within(0, 7));
+    let wrong = content[at] ^ (1 << chance.range(0, 7));
     let kept = victim.data.with_extension("kept");
     copy(&victim.data, &kept)?;
     let put = |byte: u8| {
@@ -122,18 +122,18 @@ async fn flip(case: &Case<'_>, chance: &mut Chance, victim: &Victim, file: &Path
         file.write_all_at(&[byte], at as u64)
     };
     put(wrong)?;
-    victim.begin().await?;
-    let started = victim.ready().await;
-    let refused = started.as_ref().is_err_and(|error| error.downcast_ref::<Ended>().is_some());
+    victim.spawn().await?;
+    let started = victim.wait_ready().await;
+    let refused = started.as_ref().is_err_and(|error| error.downcast_ref::<EarlyExit>().is_some());
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let what = if refused { "refused" } else { "served without it" };
-    case.struck(&[victim.id], format!("byte {at} of {name}: {what}"));
+    case.record_effect(&[victim.id], format!("byte {at} of {name}: {what}"));
     if refused {
         // Discard any changes that the node made while it examined its files.
         fs::remove_dir_all(&victim.data)?;
         fs::rename(&kept, &victim.data)?;
         if let Some(disk) = &victim.disk {
-            disk.forget()?;
+            disk.discard_undo_logs()?;
         }
     } else {
         victim.kill().await?;
@@ -162,7 +162,7 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns the last file in a directory by name, among the files that `counts` accepts.
-fn last(dir: &Path, counts: fn(&str) -> bool) -> anyhow::Result<PathBuf> {
+fn last_file(dir: &Path, counts: fn(&str) -> bool) -> anyhow::Result<PathBuf> {
     let entries = fs::read_dir(dir)?.flatten().filter(|entry| entry.path().is_file());
     let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.retain(|name| counts(name));

@@ -1,8 +1,8 @@
 //! Nemeses that send `kill -9` to a node while it serves, while it opens its data, or while it catches up from a
 //! snapshot.
 
-use super::{Case, Needs, Nemesis, Victim, always};
-use crate::rng::Chance;
+use super::{Injection, Nemesis, Requirement, Victim, never_skip};
+use crate::rng::Rng;
 use anyhow::Context;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -13,11 +13,11 @@ use std::time::Duration;
 pub(super) const KILL: Nemesis = Nemesis {
     name: "kill",
     about: "kill -9 of a node, started again up to 3 s later",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             kill(case, chance, &victim).await
         })
     },
@@ -28,20 +28,20 @@ pub(super) const KILL_LEADER: Nemesis = Nemesis {
     name: "kill-leader",
     about: "kill -9 of the leader, started again up to 3 s later",
     cannot: |ground| (ground.nodes < 3).then(|| "there is no other node to lead".to_owned()),
-    needs: Needs::Nothing,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let leader = case.scene.db.leader().await.context("no leader is known")?;
-            let victim = case.victim_named(case.scene.db.node(leader)?)?;
+            let victim = case.claim_node(case.scene.db.node(leader)?)?;
             kill(case, chance, &victim).await
         })
     },
 };
 
-async fn kill(case: &Case<'_>, chance: &mut Chance, victim: &Victim) -> anyhow::Result<()> {
+async fn kill(case: &Injection<'_>, chance: &mut Rng, victim: &Victim) -> anyhow::Result<()> {
     let down = chance.millis(0, 3_000);
     victim.kill().await?;
-    case.struck(&[victim.id], format!("killed; down for {down:?}"));
+    case.record_effect(&[victim.id], format!("killed; down for {down:?}"));
     tokio::time::sleep(down).await;
     victim.start().await
 }
@@ -50,19 +50,19 @@ async fn kill(case: &Case<'_>, chance: &mut Chance, victim: &Victim) -> anyhow::
 pub(super) const KILL_OPENING: Nemesis = Nemesis {
     name: "kill-opening",
     about: "kill -9, then again two to five times while the node opens its log, at any moment of it",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
-            let times = chance.within(2, 5);
+            let times = chance.range(2, 5);
             for _ in 0..times {
-                victim.begin().await?;
+                victim.spawn().await?;
                 tokio::time::sleep(chance.millis(1, 250)).await;
                 victim.kill().await?;
             }
-            case.struck(&[victim.id], format!("killed {times} times while opening"));
+            case.record_effect(&[victim.id], format!("killed {times} times while opening"));
             victim.start().await
         })
     },
@@ -74,26 +74,26 @@ pub(super) const KILL_BEHIND: Nemesis = Nemesis {
     name: "kill-behind",
     about: "down until only a snapshot can bring it up to date, then kill -9 while that is on its way",
     cannot: |ground| (ground.nodes < 3).then(|| "nobody sends a snapshot in a group of one".to_owned()),
-    needs: Needs::Snapshots,
+    needs: Requirement::Snapshots,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
             let before = snapshots(&victim.data);
             tokio::time::sleep(chance.millis(8_000, 14_000)).await;
             for _ in 0..2 {
-                victim.begin().await?;
+                victim.spawn().await?;
                 tokio::time::sleep(chance.millis(100, 1_500)).await;
                 victim.kill().await?;
             }
             victim.start().await?;
             // The node becomes ready before it has caught up.
-            for _ in 0..LOOKS {
+            for _ in 0..POLLS_MAX {
                 if snapshots(&victim.data) != before {
-                    case.struck(&[victim.id], "killed twice while it caught up; a snapshot came");
+                    case.record_effect(&[victim.id], "killed twice while it caught up; a snapshot came");
                     return Ok(());
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             anyhow::bail!("the others still had all that it lacked")
         })
@@ -104,23 +104,23 @@ pub(super) const KILL_BEHIND: Nemesis = Nemesis {
 pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
     name: "snapshot-storm",
     about: "a node is killed, and takes a snapshot every 10 entries for 4 to 8 s; then it is killed again",
-    cannot: always,
-    needs: Needs::Snapshots,
+    cannot: never_skip,
+    needs: Requirement::Snapshots,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.kill().await?;
-            victim.begin_with(&[("TOKLIGENCE_CLUSTER__SNAPSHOT_ENTRIES", "10".to_owned())]).await?;
-            victim.ready().await?;
+            victim.spawn_with_env(&[("TOKLIGENCE_CLUSTER__SNAPSHOT_ENTRIES", "10".to_owned())]).await?;
+            victim.wait_ready().await?;
             let mut seen = BTreeSet::new();
             let mut left = chance.millis(4_000, 8_000);
             while !left.is_zero() {
                 seen.extend(snapshots(&victim.data));
-                tokio::time::sleep(LOOK).await;
-                left = left.saturating_sub(LOOK);
+                tokio::time::sleep(POLL_INTERVAL).await;
+                left = left.saturating_sub(POLL_INTERVAL);
             }
             if seen.len() > 3 {
-                case.struck(&[victim.id], format!("{} snapshots", seen.len()));
+                case.record_effect(&[victim.id], format!("{} snapshots", seen.len()));
             }
             victim.kill().await?;
             victim.start().await
@@ -128,8 +128,8 @@ pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
     },
 };
 
-const LOOK: Duration = Duration::from_millis(50);
-const LOOKS: u32 = 60;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLLS_MAX: u32 = 60;
 
 /// Returns the file names of a node's snapshots.
 fn snapshots(data: &Path) -> BTreeSet<OsString> {

@@ -19,11 +19,11 @@ mod upgrade;
 mod upstream;
 
 pub(crate) use administration::{ALL as ADMINISTRATION_ALL, NAME as ADMINISTRATION, pool as administered_pool};
-pub(crate) use schedule::{Lane, lanes, named};
+pub(crate) use schedule::{Lane, lanes, parse_lanes};
 
 use crate::db::{Db, Node};
 use crate::history::{Phase, Recorder};
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use std::time::Duration;
 
 /// The environment in which a nemesis operates.
 #[derive(Debug)]
-pub(crate) struct Scene {
+pub(crate) struct NemesisEnv {
     /// The processes under test.
     pub(crate) db: Arc<Db>,
     /// The recorder for the nemesis's actions.
@@ -40,7 +40,7 @@ pub(crate) struct Scene {
 }
 
 /// A future that injects a fault and completes when the fault is repaired.
-pub(crate) type Strike<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send + 'a>>;
+pub(crate) type FaultFuture<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send + 'a>>;
 
 /// The definition of one type of fault.
 pub(crate) struct Nemesis {
@@ -49,16 +49,16 @@ pub(crate) struct Nemesis {
     /// A description of the nemesis.
     pub(crate) about: &'static str,
     /// The function that returns the reason why the nemesis cannot run in this environment, if any.
-    pub(crate) cannot: fn(&Ground) -> Option<String>,
+    pub(crate) cannot: fn(&RunProperties) -> Option<String>,
     /// The resource that the nemesis needs in addition to the nodes and the upstream.
-    pub(crate) needs: Needs,
+    pub(crate) needs: Requirement,
     /// The function that injects the fault once and repairs it.
-    pub(crate) strike: for<'a> fn(&'a Case<'a>, &'a mut Chance) -> Strike<'a>,
+    pub(crate) strike: for<'a> fn(&'a Injection<'a>, &'a mut Rng) -> FaultFuture<'a>,
 }
 
 /// The properties of a run that determine which nemeses can run and how they are scheduled.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ground {
+pub(crate) struct RunProperties {
     /// The number of nodes.
     pub(crate) nodes: u64,
     /// Whether each node has simulated clocks.
@@ -71,7 +71,7 @@ pub(crate) struct Ground {
 
 /// A resource that a run provides only if a nemesis needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum Requirement {
     /// No additional resource.
     Nothing,
     /// A log that covers more than a few seconds, which requires the default snapshot interval.
@@ -120,8 +120,8 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
     disk::FULL,
     corruption::LOST_DISK,
     corruption::TORN_TAIL,
-    corruption::BIT_OF_LOG,
-    corruption::BIT_OF_SNAPSHOT,
+    corruption::LOG_BIT_FLIP,
+    corruption::SNAPSHOT_BIT_FLIP,
     membership::TRANSFER,
     membership::MEMBER,
     membership::REPLACE,
@@ -140,7 +140,7 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
     clock::RATE,
     clock::STEP,
     upstream::FLAPS,
-    upstream::LIES,
+    upstream::WRONG_USAGE,
     stores::POSTGRES_KILL,
     stores::POSTGRES_PAUSE,
     stores::POSTGRES_EMPTY,
@@ -149,23 +149,23 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
 ];
 
 /// The context of one fault injection, including the fault's ID in the history.
-pub(crate) struct Case<'a> {
+pub(crate) struct Injection<'a> {
     /// The environment in which the nemesis operates.
-    pub(crate) scene: &'a Scene,
+    pub(crate) scene: &'a NemesisEnv,
     name: &'static str,
     fault: u64,
     has_struck: AtomicBool,
 }
 
-impl Case<'_> {
+impl Injection<'_> {
     /// Records that the fault was observed to take effect on the given nodes.
-    pub(crate) fn struck(&self, nodes: &[u64], note: impl Into<String>) {
+    pub(crate) fn record_effect(&self, nodes: &[u64], note: impl Into<String>) {
         self.has_struck.store(true, Ordering::Relaxed);
         self.scene.recorder.phase(self.fault, self.name, Phase::Struck, nodes, note);
     }
 
     /// Records that the nemesis detected a violation.
-    pub(crate) fn broken(&self, note: impl Into<String>) {
+    pub(crate) fn record_violation(&self, note: impl Into<String>) {
         self.scene.recorder.phase(self.fault, self.name, Phase::Broken, &[], note);
     }
 
@@ -173,19 +173,19 @@ impl Case<'_> {
     ///
     /// # Errors
     /// Returns an error if every node is already claimed.
-    pub(crate) fn victim(&self, chance: &mut Chance) -> anyhow::Result<Victim> {
-        self.victim_but(chance, None)
+    pub(crate) fn claim_victim(&self, chance: &mut Rng) -> anyhow::Result<Victim> {
+        self.claim_victim_except(chance, None)
     }
 
-    /// Claims a node like [`Case::victim`], but excludes the node `not`.
+    /// Claims a node like [`Injection::claim_victim`], but excludes the node `not`.
     ///
     /// # Errors
     /// Returns an error if every other node is already claimed.
-    pub(crate) fn victim_but(&self, chance: &mut Chance, not: Option<u64>) -> anyhow::Result<Victim> {
+    pub(crate) fn claim_victim_except(&self, chance: &mut Rng, not: Option<u64>) -> anyhow::Result<Victim> {
         let mut nodes = self.scene.db.nodes.clone();
         nodes.retain(|node| Some(node.id) != not);
         chance.shuffle(&mut nodes);
-        let free = nodes.into_iter().find(|node| node.take());
+        let free = nodes.into_iter().find(|node| node.try_claim());
         free.map(Victim).ok_or_else(|| anyhow::anyhow!("every node has a fault already"))
     }
 
@@ -193,8 +193,8 @@ impl Case<'_> {
     ///
     /// # Errors
     /// Returns an error if another fault has already claimed the node.
-    pub(crate) fn victim_named(&self, node: &Arc<Node>) -> anyhow::Result<Victim> {
-        anyhow::ensure!(node.take(), "node {} has a fault already", node.id);
+    pub(crate) fn claim_node(&self, node: &Arc<Node>) -> anyhow::Result<Victim> {
+        anyhow::ensure!(node.try_claim(), "node {} has a fault already", node.id);
         Ok(Victim(node.clone()))
     }
 }
@@ -212,11 +212,11 @@ impl std::ops::Deref for Victim {
 
 impl Drop for Victim {
     fn drop(&mut self) {
-        self.0.give_back();
+        self.0.release();
     }
 }
 
 /// Returns `None`, for nemeses that can run in any environment.
-fn always(_ground: &Ground) -> Option<String> {
+fn never_skip(_ground: &RunProperties) -> Option<String> {
     None
 }

@@ -1,6 +1,6 @@
 //! Overload: one key of the lowest priority floods a node until the node sheds it.
 
-use super::{Case, Needs, Nemesis, administered_pool, always};
+use super::{Injection, Nemesis, Requirement, administered_pool, never_skip};
 use crate::client::http;
 use anyhow::{bail, ensure};
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -16,25 +16,25 @@ const CONNECTIONS_MAX: usize = 8_000;
 /// The flood gives up if it has not been shed after this many seconds.
 const RAMP_SECONDS_MAX: u32 = 15;
 /// The time for which the flood continues once it is being shed.
-const HOLD: Duration = Duration::from_secs(4);
+const FLOOD_DURATION: Duration = Duration::from_secs(4);
 /// Many short messages cost the node much CPU for few bytes.
 const MESSAGES: usize = 801;
 
 pub(super) const OVERLOAD: Nemesis = Nemesis {
     name: "overload",
     about: "a key of the lowest priority floods a node with token counts, retrying at once, until it is shed and for 4 s more",
-    cannot: always,
-    needs: Needs::Pool,
+    cannot: never_skip,
+    needs: Requirement::Pool,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             flood(case, victim.id, format!("http://{}/v1/messages/count_tokens", victim.http)).await
         })
     },
 };
 
 /// Counting tokens uses CPU but no limit, so the flood adds nothing to the history that the checkers judge.
-async fn flood(case: &Case<'_>, node: u64, url: String) -> anyhow::Result<()> {
+async fn flood(case: &Injection<'_>, node: u64, url: String) -> anyhow::Result<()> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files)?;
@@ -60,8 +60,8 @@ async fn flood(case: &Case<'_>, node: u64, url: String) -> anyhow::Result<()> {
         }
     }
     ensure!(shed.load(Ordering::Relaxed) > 0, "{} connections were not shed", connections.len());
-    case.struck(&[node], format!("shed with {} connections", connections.len()));
-    tokio::time::sleep(HOLD).await;
+    case.record_effect(&[node], format!("shed with {} connections", connections.len()));
+    tokio::time::sleep(FLOOD_DURATION).await;
     Ok(())
 }
 

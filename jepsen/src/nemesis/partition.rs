@@ -1,20 +1,20 @@
 //! Nemeses that partition or slow down the network between nodes, for periods both shorter and longer than a lease and
 //! an election.
 
-use super::{Case, Ground, Needs, Nemesis, Strike};
+use super::{FaultFuture, Injection, Nemesis, Requirement, RunProperties};
 use crate::fabric::Fabric;
-use crate::rng::Chance;
+use crate::rng::Rng;
 use anyhow::Context;
 
 /// The range of a partition's duration, from shorter than a lease to much longer.
-const HOLD_MS: (u64, u64) = (500, 8_000);
+const DURATION_MS: (u64, u64) = (500, 8_000);
 
 /// The nemesis that cuts a random node off from all others, in both directions.
 pub(super) const ISOLATE: Nemesis = Nemesis {
     name: "isolate",
     about: "a node of chance is cut off from all others, both ways",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         let victim = chance.pick(&case.scene.db.ids()).copied().unwrap_or(1);
         split(case, chance, vec![victim], true)
@@ -25,8 +25,8 @@ pub(super) const ISOLATE: Nemesis = Nemesis {
 pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
     name: "isolate-leader",
     about: "the leader is cut off from all others, both ways",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let leader = case.scene.db.leader().await.context("no leader is known")?;
@@ -39,8 +39,8 @@ pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
 pub(super) const HALVES: Nemesis = Nemesis {
     name: "halves",
     about: "the group falls into a majority and a minority",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         let mut nodes = case.scene.db.ids();
         chance.shuffle(&mut nodes);
@@ -53,8 +53,8 @@ pub(super) const HALVES: Nemesis = Nemesis {
 pub(super) const ONE_WAY: Nemesis = Nemesis {
     name: "one-way",
     about: "what one node sends is lost, what it hears is not",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         let victim = chance.pick(&case.scene.db.ids()).copied().unwrap_or(1);
         split(case, chance, vec![victim], false)
@@ -66,7 +66,7 @@ pub(super) const RING: Nemesis = Nemesis {
     name: "majority-ring",
     about: "each of five nodes hears only its two neighbours",
     cannot: |ground| (ground.nodes < 5).then(|| "needs five nodes".to_owned()),
-    needs: Needs::Nothing,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let nodes = case.scene.db.ids();
@@ -85,8 +85,8 @@ pub(super) const RING: Nemesis = Nemesis {
 pub(super) const BRIDGE: Nemesis = Nemesis {
     name: "bridge",
     about: "two halves that see each other only through one node",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let mut nodes = case.scene.db.ids();
@@ -104,23 +104,23 @@ pub(super) const BRIDGE: Nemesis = Nemesis {
 pub(super) const SLOW_LINK: Nemesis = Nemesis {
     name: "slow-link",
     about: "what passes between a node and its peers takes 10 to 150 ms more, each way",
-    cannot: |ground| needs_three(ground).or_else(Fabric::cannot_slow),
-    needs: Needs::Nothing,
+    cannot: |ground| needs_three_nodes(ground).or_else(Fabric::delay_skip_reason),
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let victim = chance.pick(&case.scene.db.ids()).copied().unwrap_or(1);
-            let ms = chance.within(10, 150);
-            case.scene.db.fabric.slow(victim, ms).await?;
+            let ms = chance.range(10, 150);
+            case.scene.db.fabric.add_delay(victim, ms).await?;
             hold(case, chance, &[victim], &format!("{ms} ms more")).await
         })
     },
 };
 
-fn needs_three(ground: &Ground) -> Option<String> {
+fn needs_three_nodes(ground: &RunProperties) -> Option<String> {
     (ground.nodes < 3).then(|| "a group of one has no links".to_owned())
 }
 
-fn split<'a>(case: &'a Case<'a>, chance: &'a mut Chance, part: Vec<u64>, both_ways: bool) -> Strike<'a> {
+fn split<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, part: Vec<u64>, both_ways: bool) -> FaultFuture<'a> {
     Box::pin(async move {
         let fabric = &case.scene.db.fabric;
         let rest: Vec<u64> = case.scene.db.ids().into_iter().filter(|node| !part.contains(node)).collect();
@@ -133,15 +133,15 @@ fn split<'a>(case: &'a Case<'a>, chance: &'a mut Chance, part: Vec<u64>, both_wa
     })
 }
 
-async fn hold(case: &Case<'_>, chance: &mut Chance, nodes: &[u64], note: &str) -> anyhow::Result<()> {
+async fn hold(case: &Injection<'_>, chance: &mut Rng, nodes: &[u64], note: &str) -> anyhow::Result<()> {
     let fabric = &case.scene.db.fabric;
-    let before = fabric.held_back()?;
-    tokio::time::sleep(chance.millis(HOLD_MS.0, HOLD_MS.1)).await;
-    let held_back = fabric.held_back()?.saturating_sub(before);
+    let before = fabric.affected_count()?;
+    tokio::time::sleep(chance.millis(DURATION_MS.0, DURATION_MS.1)).await;
+    let held_back = fabric.affected_count()?.saturating_sub(before);
     if held_back > 0 {
-        case.struck(nodes, format!("{note}, {held_back} sends held back"));
+        case.record_effect(nodes, format!("{note}, {held_back} sends held back"));
     }
-    fabric.mend().await?;
+    fabric.heal().await?;
     anyhow::ensure!(held_back > 0, "{note}: nobody sent anything");
     Ok(())
 }

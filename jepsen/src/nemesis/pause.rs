@@ -1,20 +1,20 @@
 //! Nemeses that pause a node with SIGSTOP, without its knowledge, for shorter or longer than its 2.5 s lease.
 
-use super::{Case, Needs, Nemesis, Strike, always};
-use crate::rng::Chance;
+use super::{FaultFuture, Injection, Nemesis, Requirement, never_skip};
+use crate::rng::Rng;
 use anyhow::ensure;
 use rustix::process::Signal;
 use std::time::Duration;
 
 /// The maximum number of polls while waiting for the process to stop.
-const LOOKS: u32 = 100;
+const POLLS_MAX: u32 = 100;
 
 /// The nemesis that pauses a node for less than its lease.
 pub(super) const SHORT: Nemesis = Nemesis {
     name: "pause-short",
     about: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| pause(case, chance, (100, 2_000)),
 };
 
@@ -22,19 +22,19 @@ pub(super) const SHORT: Nemesis = Nemesis {
 pub(super) const LONG: Nemesis = Nemesis {
     name: "pause-long",
     about: "SIGSTOP of a node for 3 to 6 s, longer than its lease",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| pause(case, chance, (3_000, 6_000)),
 };
 
-fn pause<'a>(case: &'a Case<'a>, chance: &'a mut Chance, (low_ms, high_ms): (u64, u64)) -> Strike<'a> {
+fn pause<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, (low_ms, high_ms): (u64, u64)) -> FaultFuture<'a> {
     Box::pin(async move {
-        let victim = case.victim(chance)?;
+        let victim = case.claim_victim(chance)?;
         let stopped = chance.millis(low_ms, high_ms);
         victim.signal(Signal::STOP).await?;
         // The kernel stops each thread asynchronously.
         let mut state = victim.state().await;
-        for _ in 0..LOOKS {
+        for _ in 0..POLLS_MAX {
             if state == Some('T') {
                 break;
             }
@@ -42,7 +42,7 @@ fn pause<'a>(case: &'a Case<'a>, chance: &'a mut Chance, (low_ms, high_ms): (u64
             state = victim.state().await;
         }
         if state == Some('T') {
-            case.struck(&[victim.id], format!("stopped for {stopped:?}"));
+            case.record_effect(&[victim.id], format!("stopped for {stopped:?}"));
         }
         tokio::time::sleep(stopped).await;
         victim.signal(Signal::CONT).await?;

@@ -2,14 +2,14 @@
 //!
 //! They restart either the leader, which may then remain the leader, or all nodes, so that no process survives.
 
-use super::{Case, Needs, Nemesis, Victim, always};
-use crate::rng::Chance;
+use super::{Injection, Nemesis, Requirement, Victim, never_skip};
+use crate::rng::Rng;
 use anyhow::Context;
 use rustix::process::Signal;
 use std::time::Duration;
 
 /// The shutdown timeout, which covers draining and shipping usage records.
-const ENDED_WITHIN: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The range of the downtime, which is shorter than any election.
 const DOWN_MS: (u64, u64) = (0, 300);
 
@@ -17,12 +17,12 @@ const DOWN_MS: (u64, u64) = (0, 300);
 pub(super) const LEADER: Nemesis = Nemesis {
     name: "restart-leader",
     about: "kill -9 of the leader, started again within 0.3 s",
-    cannot: always,
-    needs: Needs::LongLog,
+    cannot: never_skip,
+    needs: Requirement::LongLog,
     strike: |case, chance| {
         Box::pin(async move {
             let leader = case.scene.db.leader().await.context("no leader is known")?;
-            let victim = case.victim_named(case.scene.db.node(leader)?)?;
+            let victim = case.claim_node(case.scene.db.node(leader)?)?;
             restart(case, chance, &[victim], Signal::KILL).await
         })
     },
@@ -32,11 +32,11 @@ pub(super) const LEADER: Nemesis = Nemesis {
 pub(super) const ALL: Nemesis = Nemesis {
     name: "restart-all",
     about: "kill -9 of all nodes at once, started again within 0.3 s",
-    cannot: always,
-    needs: Needs::LongLog,
+    cannot: never_skip,
+    needs: Requirement::LongLog,
     strike: |case, chance| {
         Box::pin(async move {
-            let victims = everybody(case)?;
+            let victims = claim_all_nodes(case)?;
             restart(case, chance, &victims, Signal::KILL).await
         })
     },
@@ -46,36 +46,36 @@ pub(super) const ALL: Nemesis = Nemesis {
 pub(super) const TERM_ALL: Nemesis = Nemesis {
     name: "term-all",
     about: "SIGTERM to all nodes at once, started again within 0.3 s of the last one's end",
-    cannot: always,
-    needs: Needs::LongLog,
+    cannot: never_skip,
+    needs: Requirement::LongLog,
     strike: |case, chance| {
         Box::pin(async move {
-            let victims = everybody(case)?;
+            let victims = claim_all_nodes(case)?;
             restart(case, chance, &victims, Signal::TERM).await
         })
     },
 };
 
-fn everybody(case: &Case<'_>) -> anyhow::Result<Vec<Victim>> {
-    case.scene.db.nodes.iter().map(|node| case.victim_named(node)).collect()
+fn claim_all_nodes(case: &Injection<'_>) -> anyhow::Result<Vec<Victim>> {
+    case.scene.db.nodes.iter().map(|node| case.claim_node(node)).collect()
 }
 
-async fn restart(case: &Case<'_>, chance: &mut Chance, victims: &[Victim], signal: Signal) -> anyhow::Result<()> {
+async fn restart(case: &Injection<'_>, chance: &mut Rng, victims: &[Victim], signal: Signal) -> anyhow::Result<()> {
     for victim in victims {
         victim.signal(signal).await?;
     }
     for victim in victims {
-        victim.wait_exit(ENDED_WITHIN).await.context("it did not end")?;
+        victim.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not end")?;
     }
     let down = chance.millis(DOWN_MS.0, DOWN_MS.1);
     let nodes: Vec<u64> = victims.iter().map(|victim| victim.id).collect();
-    case.struck(&nodes, format!("{signal:?}; down for {down:?}"));
+    case.record_effect(&nodes, format!("{signal:?}; down for {down:?}"));
     tokio::time::sleep(down).await;
     for victim in victims {
-        victim.begin().await?;
+        victim.spawn().await?;
     }
     for victim in victims {
-        victim.ready().await?;
+        victim.wait_ready().await?;
     }
     Ok(())
 }

@@ -4,33 +4,33 @@
 //! The first round runs to completion, and nemeses that missed get another turn, even after the run's time is up. A run
 //! on a slow machine therefore takes longer instead of skipping faults.
 
-use super::{ADMINISTRATION, ADMINISTRATION_ALL, Case, Ground, NEMESES, Nemesis, Scene};
+use super::{ADMINISTRATION, ADMINISTRATION_ALL, Injection, NEMESES, Nemesis, NemesisEnv, RunProperties};
 use crate::history::Phase;
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The fault-free period at the start of a run, which provides a baseline.
-const CALM_FIRST: Duration = Duration::from_secs(3);
+const WARM_UP: Duration = Duration::from_secs(3);
 /// The period at the end of a run in which no new fault starts.
-const CALM_LAST: Duration = Duration::from_secs(8);
+const COOL_DOWN: Duration = Duration::from_secs(8);
 /// The maximum number of attempts for each nemesis in the first round.
-const TRIES: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 /// The range of the pause between two faults in a lane.
-const REST_MS: (u64, u64) = (1_500, 4_000);
+const PAUSE_MS: (u64, u64) = (1_500, 4_000);
 /// The range of a pause that is long enough for a fault's effects to end, and for the served share to be measured
 /// before and after it.
-const LONG_REST_MS: (u64, u64) = (12_000, 14_000);
+const LONG_PAUSE_MS: (u64, u64) = (12_000, 14_000);
 /// The approximate duration of a fault followed by a long pause.
-const LONG_TURN: Duration = Duration::from_secs(20);
+const LONG_CYCLE: Duration = Duration::from_secs(20);
 
 /// A sequence of nemeses that run one at a time, in rounds that give each nemesis a turn.
 #[derive(Clone)]
 pub(crate) struct Lane {
     nemeses: Vec<&'static Nemesis>,
-    chance: Chance,
+    chance: Rng,
     /// Whether the run has time for long pauses in every other round.
     is_measured: bool,
 }
@@ -46,7 +46,7 @@ impl std::fmt::Debug for Lane {
 ///
 /// # Errors
 /// Returns an error if a name is unknown.
-pub(crate) fn named(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis>>> {
+pub(crate) fn parse_lanes(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis>>> {
     if list == "none" {
         return Ok(Vec::new());
     }
@@ -68,7 +68,11 @@ pub(crate) fn named(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis>>> {
 }
 
 /// Returns the lanes of a run, and the nemeses that were skipped because they cannot run here, each with the reason.
-pub(crate) fn lanes(named: &[Vec<&'static Nemesis>], seed: u64, ground: &Ground) -> (Vec<Lane>, Vec<(String, String)>) {
+pub(crate) fn lanes(
+    named: &[Vec<&'static Nemesis>],
+    seed: u64,
+    ground: &RunProperties,
+) -> (Vec<Lane>, Vec<(String, String)>) {
     let mut lanes = Vec::new();
     let mut skipped = Vec::new();
     for (number, nemeses) in named.iter().enumerate() {
@@ -81,8 +85,8 @@ pub(crate) fn lanes(named: &[Vec<&'static Nemesis>], seed: u64, ground: &Ground)
         }
         if !able.is_empty() {
             let turns = u32::try_from(able.len()).unwrap_or(u32::MAX);
-            let is_measured = ground.measured.is_some_and(|time| time >= LONG_TURN.saturating_mul(turns));
-            lanes.push(Lane { nemeses: able, chance: Chance::of(seed, &format!("lane {number}")), is_measured });
+            let is_measured = ground.measured.is_some_and(|time| time >= LONG_CYCLE.saturating_mul(turns));
+            lanes.push(Lane { nemeses: able, chance: Rng::from_seed(seed, &format!("lane {number}")), is_measured });
         }
     }
     (lanes, skipped)
@@ -91,24 +95,24 @@ pub(crate) fn lanes(named: &[Vec<&'static Nemesis>], seed: u64, ground: &Ground)
 impl Lane {
     /// Injects faults until shortly before `until`. Each nemesis runs at least once, unless that would go beyond
     /// `latest`.
-    pub(crate) async fn run(mut self, scene: &Scene, until: Instant, latest: Instant) {
-        let long = if self.is_measured { LONG_REST_MS } else { REST_MS };
-        tokio::time::sleep(if self.is_measured { Duration::from_millis(long.0) } else { CALM_FIRST }).await;
+    pub(crate) async fn run(mut self, scene: &NemesisEnv, until: Instant, latest: Instant) {
+        let long = if self.is_measured { LONG_PAUSE_MS } else { PAUSE_MS };
+        tokio::time::sleep(if self.is_measured { Duration::from_millis(long.0) } else { WARM_UP }).await;
         let mut first: VecDeque<_> = self.round().into_iter().map(|nemesis| (nemesis, 1)).collect();
         while let Some((nemesis, tries)) = first.pop_front() {
-            if Instant::now() + CALM_LAST > latest {
+            if Instant::now() + COOL_DOWN > latest {
                 return;
             }
-            if !self.strike(scene, nemesis, long, latest).await && tries < TRIES {
+            if !self.inject(scene, nemesis, long, latest).await && tries < ATTEMPTS_MAX {
                 first.push_back((nemesis, tries + 1));
             }
         }
-        for rest_ms in [REST_MS, long].into_iter().cycle() {
+        for rest_ms in [PAUSE_MS, long].into_iter().cycle() {
             for nemesis in self.round() {
-                if Instant::now() + CALM_LAST > until {
+                if Instant::now() + COOL_DOWN > until {
                     return;
                 }
-                self.strike(scene, nemesis, rest_ms, until).await;
+                self.inject(scene, nemesis, rest_ms, until).await;
             }
         }
     }
@@ -120,10 +124,16 @@ impl Lane {
     }
 
     /// Injects one fault and then pauses, at most until `until`. Returns whether the fault was observed to take effect.
-    async fn strike(&mut self, scene: &Scene, nemesis: &'static Nemesis, rest_ms: (u64, u64), until: Instant) -> bool {
-        let fault = scene.recorder.fault();
+    async fn inject(
+        &mut self,
+        scene: &NemesisEnv,
+        nemesis: &'static Nemesis,
+        rest_ms: (u64, u64),
+        until: Instant,
+    ) -> bool {
+        let fault = scene.recorder.next_fault_id();
         scene.recorder.phase(fault, nemesis.name, Phase::Begin, &[], "");
-        let case = Case { scene, name: nemesis.name, fault, has_struck: AtomicBool::new(false) };
+        let case = Injection { scene, name: nemesis.name, fault, has_struck: AtomicBool::new(false) };
         match (nemesis.strike)(&case, &mut self.chance).await {
             Ok(()) => scene.recorder.phase(fault, nemesis.name, Phase::End, &[], ""),
             Err(error) => scene.recorder.phase(fault, nemesis.name, Phase::Missed, &[], format!("{error:#}")),
@@ -141,12 +151,12 @@ mod tests {
     #[test]
     fn lanes_are_parsed_from_the_command_line() {
         let names = |list| -> Vec<Vec<&str>> {
-            named(list).unwrap().iter().map(|lane| lane.iter().map(|nemesis| nemesis.name).collect()).collect()
+            parse_lanes(list).unwrap().iter().map(|lane| lane.iter().map(|nemesis| nemesis.name).collect()).collect()
         };
         assert_eq!(names("kill,term+pause-short"), [vec!["kill", "term"], vec!["pause-short"]]);
         assert_eq!(names("all"), [NEMESES.iter().map(|nemesis| nemesis.name).collect::<Vec<_>>()]);
         assert!(names("none").is_empty());
         assert_eq!(names("kill,administration")[0].len(), 1 + ADMINISTRATION_ALL.len());
-        assert!(named("kill,meteor").is_err_and(|error| error.to_string().contains("no nemesis meteor")));
+        assert!(parse_lanes("kill,meteor").is_err_and(|error| error.to_string().contains("no nemesis meteor")));
     }
 }

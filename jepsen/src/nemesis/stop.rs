@@ -1,25 +1,25 @@
 //! A nemesis that sends SIGTERM to a node, which drains, exits gracefully, and is then restarted.
 
-use super::{Needs, Nemesis, always};
+use super::{Nemesis, Requirement, never_skip};
 use anyhow::Context;
 use rustix::process::Signal;
 use std::time::Duration;
 
 /// The shutdown timeout, which covers draining and shipping usage records.
-const DRAINED_WITHIN: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The nemesis that gracefully stops and restarts a node.
 pub(super) const TERM: Nemesis = Nemesis {
     name: "term",
     about: "SIGTERM: a node drains, ends with 0, and starts again",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             victim.signal(Signal::TERM).await?;
-            let status = victim.wait_exit(DRAINED_WITHIN).await.context("it did not drain")?;
-            case.struck(&[victim.id], format!("ended with {status}"));
+            let status = victim.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not drain")?;
+            case.record_effect(&[victim.id], format!("ended with {status}"));
             tokio::time::sleep(chance.millis(0, 1_000)).await;
             victim.start().await
         })

@@ -1,20 +1,20 @@
 //! Nemeses that crash, empty or pause the stores for keys and usage records. Nodes keep serving from memory, and usage
 //! records wait in the journals.
 
-use super::{Case, Needs, Nemesis, Strike};
-use crate::db::stores::{Server, cannot_postgres, cannot_redis};
-use crate::rng::Chance;
+use super::{FaultFuture, Injection, Nemesis, Requirement};
+use crate::db::stores::{Server, postgres_skip_reason, redis_skip_reason};
+use crate::rng::Rng;
 use anyhow::Context;
 use rustix::process::Signal;
 
-const GONE_MS: (u64, u64) = (500, 5_000);
+const OUTAGE_MS: (u64, u64) = (500, 5_000);
 
 /// The nemesis that crashes and restarts PostgreSQL.
 pub(super) const POSTGRES_KILL: Nemesis = Nemesis {
     name: "postgres-kill",
     about: "PostgreSQL crashes, and starts again up to 5 s later",
-    cannot: |_| cannot_postgres(),
-    needs: Needs::Postgres,
+    cannot: |_| postgres_skip_reason(),
+    needs: Requirement::Postgres,
     strike: |case, chance| kill(case, chance, case.scene.db.postgres.as_ref()),
 };
 
@@ -22,8 +22,8 @@ pub(super) const POSTGRES_KILL: Nemesis = Nemesis {
 pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
     name: "postgres-pause",
     about: "SIGSTOP of PostgreSQL for up to 5 s",
-    cannot: |_| cannot_postgres(),
-    needs: Needs::Postgres,
+    cannot: |_| postgres_skip_reason(),
+    needs: Requirement::Postgres,
     strike: |case, chance| pause(case, chance, case.scene.db.postgres.as_ref()),
 };
 
@@ -31,16 +31,16 @@ pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
 pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
     name: "postgres-empty",
     about: "PostgreSQL crashes, starts again empty, and has its data back up to 5 s later",
-    cannot: |_| cannot_postgres(),
-    needs: Needs::Postgres,
+    cannot: |_| postgres_skip_reason(),
+    needs: Requirement::Postgres,
     strike: |case, chance| {
         Box::pin(async move {
             let server = case.scene.db.postgres.as_ref().context("it is not part of this run")?;
             server.kill().await?;
             server.set_empty(true)?;
             server.start().await?;
-            let empty = chance.millis(GONE_MS.0, GONE_MS.1);
-            case.struck(&[], format!("empty for {empty:?}"));
+            let empty = chance.millis(OUTAGE_MS.0, OUTAGE_MS.1);
+            case.record_effect(&[], format!("empty for {empty:?}"));
             tokio::time::sleep(empty).await;
             server.kill().await?;
             server.set_empty(false)?;
@@ -53,8 +53,8 @@ pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
 pub(super) const REDIS_KILL: Nemesis = Nemesis {
     name: "redis-kill",
     about: "Redis is killed, and starts again, empty, up to 5 s later",
-    cannot: |_| cannot_redis(),
-    needs: Needs::Redis,
+    cannot: |_| redis_skip_reason(),
+    needs: Requirement::Redis,
     strike: |case, chance| kill(case, chance, case.scene.db.redis.as_ref()),
 };
 
@@ -62,28 +62,28 @@ pub(super) const REDIS_KILL: Nemesis = Nemesis {
 pub(super) const REDIS_PAUSE: Nemesis = Nemesis {
     name: "redis-pause",
     about: "SIGSTOP of Redis for up to 5 s",
-    cannot: |_| cannot_redis(),
-    needs: Needs::Redis,
+    cannot: |_| redis_skip_reason(),
+    needs: Requirement::Redis,
     strike: |case, chance| pause(case, chance, case.scene.db.redis.as_ref()),
 };
 
-fn kill<'a>(case: &'a Case<'a>, chance: &'a mut Chance, server: Option<&'a Server>) -> Strike<'a> {
+fn kill<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {
     Box::pin(async move {
         let server = server.context("it is not part of this run")?;
         server.kill().await?;
-        let gone = chance.millis(GONE_MS.0, GONE_MS.1);
-        case.struck(&[], format!("gone for {gone:?}"));
+        let gone = chance.millis(OUTAGE_MS.0, OUTAGE_MS.1);
+        case.record_effect(&[], format!("gone for {gone:?}"));
         tokio::time::sleep(gone).await;
         server.start().await
     })
 }
 
-fn pause<'a>(case: &'a Case<'a>, chance: &'a mut Chance, server: Option<&'a Server>) -> Strike<'a> {
+fn pause<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {
     Box::pin(async move {
         let server = server.context("it is not part of this run")?;
         server.signal(Signal::STOP).await?;
-        let stopped = chance.millis(GONE_MS.0, GONE_MS.1);
-        case.struck(&[], format!("stopped for {stopped:?}"));
+        let stopped = chance.millis(OUTAGE_MS.0, OUTAGE_MS.1);
+        case.record_effect(&[], format!("stopped for {stopped:?}"));
         tokio::time::sleep(stopped).await;
         server.signal(Signal::CONT).await
     })

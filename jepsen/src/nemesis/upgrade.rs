@@ -1,7 +1,7 @@
 //! A nemesis that performs a rolling upgrade under load. Each node in turn shuts down gracefully and starts with
 //! another build.
 
-use super::{Case, Ground, Needs, Nemesis};
+use super::{Injection, Nemesis, Requirement, RunProperties};
 use crate::db::Node;
 use anyhow::Context;
 use rustix::process::Signal;
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The shutdown timeout, which covers draining and shipping usage records.
-const DRAINED_WITHIN: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The nemesis that upgrades the cluster, which starts on the previous build.
 ///
@@ -18,27 +18,27 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(30);
 pub(super) const UPGRADE: Nemesis = Nemesis {
     name: "upgrade",
     about: "one node after the other ends and starts again with the new build, before that with the previous one",
-    cannot: |ground: &Ground| {
+    cannot: |ground: &RunProperties| {
         (!ground.has_previous).then(|| "there is no gatewayd-previous beside gatewayd".to_owned())
     },
-    needs: Needs::Previous,
+    needs: Requirement::Previous,
     strike: |case, _| {
         Box::pin(async move {
             let binaries = &case.scene.db.binaries;
             let previous = binaries.previous.as_deref().context("there is no previous build")?;
             if case.scene.db.nodes.iter().all(|node| node.program() == binaries.gatewayd) {
-                roll(case, previous).await?;
+                roll_out(case, previous).await?;
             }
-            roll(case, &binaries.gatewayd).await?;
-            case.struck(&case.scene.db.ids(), "every node runs the new build");
+            roll_out(case, &binaries.gatewayd).await?;
+            case.record_effect(&case.scene.db.ids(), "every node runs the new build");
             Ok(())
         })
     },
 };
 
-async fn roll(case: &Case<'_>, program: &Path) -> anyhow::Result<()> {
+async fn roll_out(case: &Injection<'_>, program: &Path) -> anyhow::Result<()> {
     for node in &case.scene.db.nodes {
-        let node = case.victim_named(node)?;
+        let node = case.claim_node(node)?;
         install(&node, program).await?;
     }
     Ok(())
@@ -46,7 +46,7 @@ async fn roll(case: &Case<'_>, program: &Path) -> anyhow::Result<()> {
 
 async fn install(node: &Node, program: &Path) -> anyhow::Result<()> {
     node.signal(Signal::TERM).await?;
-    node.wait_exit(DRAINED_WITHIN).await.context("it did not drain")?;
+    node.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not drain")?;
     node.install(program);
     node.start().await
 }

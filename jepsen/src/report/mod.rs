@@ -5,7 +5,7 @@ mod plots;
 mod utilization;
 
 use crate::checker::{Finding, Verdict, shares_served, verdict};
-use crate::history::Folded;
+use crate::history::RunHistory;
 use anyhow::Context;
 use serde_json::json;
 use std::fmt::Write as _;
@@ -18,29 +18,29 @@ pub(crate) const HISTORY: &str = "history.jsonl";
 ///
 /// # Errors
 /// Returns an error if a file cannot be written.
-pub(crate) fn write(dir: &Path, history: &Folded, findings: &[Finding], command: &str) -> anyhow::Result<Verdict> {
+pub(crate) fn write(dir: &Path, history: &RunHistory, findings: &[Finding], command: &str) -> anyhow::Result<Verdict> {
     let verdict = verdict(findings);
     let header = &history.header;
-    let served = utilization::numbers(&shares_served(history));
+    let served = utilization::to_json(&shares_served(history));
     let whole = json!({"verdict": verdict, "command": command, "run": header, "findings": findings, "served": served});
-    put(dir, "verdict.json", &serde_json::to_string_pretty(&whole)?)?;
-    put(dir, "verdict.txt", &text(verdict, history, findings, command))?;
-    put(dir, "timeline.svg", &plots::timeline(history))?;
-    put(dir, "latency.svg", &plots::latency(history))?;
+    write_file(dir, "verdict.json", &serde_json::to_string_pretty(&whole)?)?;
+    write_file(dir, "verdict.txt", &text(verdict, history, findings, command))?;
+    write_file(dir, "timeline.svg", &plots::timeline(history))?;
+    write_file(dir, "latency.svg", &plots::latency(history))?;
     Ok(verdict)
 }
 
 /// Formats the verdict as text. The worst findings come last, so that they are visible when only the end of a log is
 /// kept.
-pub(crate) fn text(verdict: Verdict, history: &Folded, findings: &[Finding], command: &str) -> String {
+pub(crate) fn text(verdict: Verdict, history: &RunHistory, findings: &[Finding], command: &str) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
-    let _ = writeln!(text, "{}\n", word(verdict).to_uppercase());
+    let _ = writeln!(text, "{}\n", verdict_label(verdict).to_uppercase());
     text.push_str(&utilization::table(&shares_served(history)));
     let mut worst_last: Vec<&Finding> = findings.iter().collect();
     worst_last.sort_by_key(|finding| finding.verdict);
     for finding in worst_last {
-        let _ = writeln!(text, "{:<8} {:<24} {}", word(finding.verdict), finding.checker, finding.said);
+        let _ = writeln!(text, "{:<8} {:<24} {}", verdict_label(finding.verdict), finding.checker, finding.said);
     }
     let _ = writeln!(
         text,
@@ -53,7 +53,7 @@ pub(crate) fn text(verdict: Verdict, history: &Folded, findings: &[Finding], com
     text
 }
 
-fn word(verdict: Verdict) -> &'static str {
+fn verdict_label(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Skipped => "skipped",
         Verdict::Valid => "valid",
@@ -63,7 +63,7 @@ fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-fn put(dir: &Path, name: &str, text: &str) -> anyhow::Result<()> {
+fn write_file(dir: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let path = dir.join(name);
     std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
 }

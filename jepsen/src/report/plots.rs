@@ -1,7 +1,7 @@
 //! Generates two SVG plots without a library: a timeline of operations and their latencies. Both plots shade the
 //! faults.
 
-use crate::history::{Folded, Outcome};
+use crate::history::{Outcome, RunHistory};
 use std::fmt::Write as _;
 
 const WIDTH: f64 = 1200.0;
@@ -10,7 +10,7 @@ const RIGHT: f64 = 20.0;
 const TOP: f64 = 30.0;
 
 /// Plots the latency of every operation over time, on a logarithmic scale.
-pub(super) fn latency(history: &Folded) -> String {
+pub(super) fn latency(history: &RunHistory) -> String {
     let mut plot = Plot::new(history, 420.0, "latency of operations: ok green, failed orange, unknown red");
     let height = |us: u64| {
         let decades = (us.max(100) as f64 / 100.0).log10().min(6.0);
@@ -24,7 +24,7 @@ pub(super) fn latency(history: &Folded) -> String {
         ("1 s", 1_000_000),
         ("10 s", 10_000_000),
     ] {
-        plot.line_across(height(us), label);
+        plot.horizontal_line(height(us), label);
     }
     for op in &history.ops {
         let Some(ended_us) = op.ended_us else { continue };
@@ -34,11 +34,11 @@ pub(super) fn latency(history: &Folded) -> String {
 }
 
 /// Plots completed operations over time by node and outcome, with the faults labeled.
-pub(super) fn timeline(history: &Folded) -> String {
+pub(super) fn timeline(history: &RunHistory) -> String {
     let nodes = history.header.nodes.max(1);
     let mut plot = Plot::new(history, 70.0 + 60.0 * nodes as f64, "operations by node, one dot each at its end");
     for node in 1..=nodes {
-        plot.line_across(TOP + 60.0 * node as f64 - 10.0, &format!("node {node}"));
+        plot.horizontal_line(TOP + 60.0 * node as f64 - 10.0, &format!("node {node}"));
     }
     for op in &history.ops {
         let Some(ended_us) = op.ended_us else { continue };
@@ -65,8 +65,8 @@ struct Plot {
 }
 
 impl Plot {
-    fn new(history: &Folded, height: f64, title: &str) -> Self {
-        let from_us = history.began_us();
+    fn new(history: &RunHistory, height: f64, title: &str) -> Self {
+        let from_us = history.start_us();
         let ends = history.ops.iter().filter_map(|op| op.ended_us);
         let span_us = ends.max().unwrap_or(from_us).saturating_sub(from_us).max(1);
         let mut plot = Self { text: String::new(), from_us, span_us, height };
@@ -103,7 +103,7 @@ impl Plot {
         ));
     }
 
-    fn line_across(&mut self, y: f64, label: &str) {
+    fn horizontal_line(&mut self, y: f64, label: &str) {
         let end = WIDTH - RIGHT;
         self.put(&format!(
             "<line x1=\"{LEFT}\" y1=\"{y:.1}\" x2=\"{end}\" y2=\"{y:.1}\" stroke=\"#ddd\"/><text x=\"6\" y=\"{y:.1}\">{label}</text>\n"

@@ -28,7 +28,7 @@ pub(super) fn table(shares: &[Share]) -> String {
         let _ = write!(text, "\n{nemesis:<17}");
         for phase in Phase::ALL {
             for kind in Kind::ALL {
-                let cell = Cell::of(shares, nemesis, phase, kind);
+                let cell = Cell::from_shares(shares, nemesis, phase, kind);
                 let cell = cell.map_or("-".to_owned(), |cell| format!("{:.0}/{:.0}", cell.lowest, cell.median));
                 let _ = write!(text, "{cell:<10}");
             }
@@ -39,10 +39,10 @@ pub(super) fn table(shares: &[Share]) -> String {
 }
 
 /// Returns the shares as JSON, by nemesis, phase and kind, including the number of windows that could be measured.
-pub(super) fn numbers(shares: &[Share]) -> Value {
+pub(super) fn to_json(shares: &[Share]) -> Value {
     let of_phase = |nemesis: &str, phase| -> Value {
         let cells = Kind::ALL.into_iter().filter_map(|kind| {
-            let Cell { windows, lowest, median } = Cell::of(shares, nemesis, phase, kind)?;
+            let Cell { windows, lowest, median } = Cell::from_shares(shares, nemesis, phase, kind)?;
             Some((name(&kind), json!({"windows": windows, "lowest_percent": lowest, "median_percent": median})))
         });
         cells.collect::<Map<_, _>>().into()
@@ -61,7 +61,7 @@ struct Cell {
 
 impl Cell {
     /// Summarizes the matching shares. Returns `None` if no window could be measured.
-    fn of(shares: &[Share], nemesis: &str, phase: Phase, kind: Kind) -> Option<Self> {
+    fn from_shares(shares: &[Share], nemesis: &str, phase: Phase, kind: Kind) -> Option<Self> {
         let its = shares.iter().filter(|one| one.nemesis == nemesis && one.phase == phase && one.kind == kind);
         let mut told: Vec<f64> = its.filter_map(|share| share.percent).collect();
         told.sort_unstable_by(f64::total_cmp);
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_row_shows_the_lowest_and_median_share_of_its_nemesis() {
-        let share = |nemesis: &str, phase, percent| Share::told(nemesis, phase, Kind::Tokens, percent);
+        let share = |nemesis: &str, phase, percent| Share::for_test(nemesis, phase, Kind::Tokens, percent);
         let shares = [
             share("kill", Phase::Before, Some(99.6)),
             share("kill", Phase::After, Some(97.0)),
@@ -98,7 +98,7 @@ mod tests {
         };
         assert_eq!(row("kill"), ["kill", "-", "100/100", "-", "-", "-", "-", "-", "-", "-", "12/97", "-", "-"]);
         assert_eq!(row("term")[1..], ["-"; 12]);
-        let after = &numbers(&shares)["kill"]["after"]["tokens"];
+        let after = &to_json(&shares)["kill"]["after"]["tokens"];
         assert_eq!(after, &json!({"windows": 3, "lowest_percent": 12.0, "median_percent": 97.0}));
         assert!(super::table(&[share("kill", Phase::After, None)]).is_empty());
     }

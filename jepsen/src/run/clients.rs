@@ -6,7 +6,7 @@ use crate::client::{Admin, ChatClient, Secret};
 use crate::db::{Db, Node};
 use crate::generator::{Generator, Step};
 use crate::history::{Call, Outcome, Recorder, Register, Value as Held};
-use crate::rng::Chance;
+use crate::rng::Rng;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// The backoff after a refused connection. Connections to a stopped node fail immediately, so a client would otherwise
 /// spin.
-const AFTER_REFUSED_CONNECTION: Duration = Duration::from_millis(50);
+const CONNECT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Starts the clients, which stop once `is_over` becomes `true`.
 ///
@@ -36,11 +36,11 @@ pub(super) fn start_clients(
     for (process, generator) in generators.enumerate() {
         let client = Client {
             process: process as u64 + 1,
-            chance: Chance::of(plan.seed, &format!("client {process}")),
+            chance: Rng::from_seed(plan.seed, &format!("client {process}")),
             db: db.clone(),
             recorder: recorder.clone(),
             keys: keys.clone(),
-            http: ChatClient::through(db.external.clone())?,
+            http: ChatClient::with_links(db.external.clone())?,
             admin: db.admin(),
             began: Instant::now(),
             made: HashMap::new(),
@@ -54,7 +54,7 @@ pub(super) fn start_clients(
 /// The state of one client.
 struct Client {
     process: u64,
-    chance: Chance,
+    chance: Rng,
     db: Arc<Db>,
     recorder: Arc<Recorder>,
     keys: Arc<HashMap<String, String>>,
@@ -78,11 +78,11 @@ impl Client {
                 _ = is_over.wait_for(|is_over| *is_over) => return,
                 () = self.think(&step) => {}
             }
-            let nodes: Vec<_> = self.db.nodes.iter().filter(|node| !node.is_avoided()).collect();
+            let nodes: Vec<_> = self.db.nodes.iter().filter(|node| !node.is_diverted()).collect();
             let bound = nodes.iter().find(|node| Some(node.id) == generator.node());
             let Some(node) = bound.or_else(|| self.chance.pick(&nodes)).map(|&node| node.clone()) else { return };
-            let Some(call) = self.filled_in(step.call) else { continue };
-            let op = self.recorder.begin(self.process, node.id, |_| call.clone());
+            let Some(call) = self.prepare_call(step.call) else { continue };
+            let op = self.recorder.start_op(self.process, node.id, |_| call.clone());
             let outcome = match &call {
                 Call::Chat(chat) => {
                     let made = self.made.get(&chat.key).map(|secret| secret.key.as_str());
@@ -107,9 +107,9 @@ impl Client {
                 self.read.insert(register.clone(), (*value, *version));
             }
             let was_refused = outcome == Outcome::Fail("not connected".to_owned());
-            self.recorder.end(op, outcome);
+            self.recorder.finish_op(op, outcome);
             if was_refused {
-                sleep(AFTER_REFUSED_CONNECTION).await;
+                sleep(CONNECT_BACKOFF).await;
             }
         }
     }
@@ -133,7 +133,7 @@ impl Client {
 
     /// Fills in a compare-and-set with the client's last read. Returns `None` if the client has not read the register
     /// yet, or lacks the key for a chat request.
-    fn filled_in(&self, call: Call) -> Option<Call> {
+    fn prepare_call(&self, call: Call) -> Option<Call> {
         match call {
             Call::SwapLimit { register, value, .. } => {
                 let &(from, version) = self.read.get(&register)?;

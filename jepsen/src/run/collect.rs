@@ -2,10 +2,10 @@
 
 use super::Plan;
 use super::allowances::{Allowance, Quota, allowances};
-use super::watch::rest;
+use super::watch::wait_node_idle;
 use crate::client::{Admin, ChatClient};
 use crate::db::Db;
-use crate::history::{Call, Chat, NodeState, Outcome, Recorder, What};
+use crate::history::{Call, Chat, EventKind, NodeState, Outcome, Recorder};
 use anyhow::Context;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
@@ -13,11 +13,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The number of attempts for a pool that does not serve a request.
-const TRIES: u32 = 3;
-const PROBED_WITHIN: Duration = Duration::from_secs(2);
+const ATTEMPTS_MAX: u32 = 3;
+const PROBE_DELAY: Duration = Duration::from_secs(2);
 
 /// The idle time after which no node has slices of a caller's limits. Leased slices count as used.
-const SLICES_KEPT: Duration = Duration::from_secs(3);
+const SLICE_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Records every node's final state, the remaining quotas, and the usage records.
 ///
@@ -31,39 +31,39 @@ pub(super) async fn collect(
 ) -> anyhow::Result<()> {
     let admin = db.admin();
     for node in &db.nodes {
-        if let (Ok(state), Ok(outstanding)) = (admin.state(node).await, rest(&admin, node).await) {
-            recorder.note(What::Node(NodeState { is_final: true, outstanding, ..state }));
+        if let (Ok(state), Ok(outstanding)) = (admin.state(node).await, wait_node_idle(&admin, node).await) {
+            recorder.record(EventKind::Node(NodeState { is_final: true, outstanding, ..state }));
         }
     }
-    ask_each_pool(db, recorder).await?;
-    sleep(SLICES_KEPT).await;
+    probe_pools(db, recorder).await?;
+    sleep(SLICE_IDLE_TIMEOUT).await;
     let names = key_names(&admin).await?;
     for Allowance { of, keys: counted, asked_by, model, quotas } in allowances(plan) {
         let Some(secret) = keys.get(asked_by.as_str()) else { continue };
         let headers: Vec<&str> = quotas.iter().map(|quota| quota.header).collect();
         let left = ChatClient::new()?.quota_left(db.node(1)?, (model, &headers), (&asked_by, secret)).await?;
         for (Quota { limit, price, .. }, left) in quotas.into_iter().zip(left) {
-            recorder.note(What::Quota { key: of.clone(), keys: counted.clone(), price, limit, left });
+            recorder.record(EventKind::Quota { key: of.clone(), keys: counted.clone(), price, limit, left });
         }
     }
     db.upstream.collect(recorder).await?;
-    for mut row in settled_rows(&admin, recorder).await? {
+    for mut row in wait_for_rows(&admin, recorder).await? {
         if let Some(name) = names.get(&row.key_id) {
             row.key_id.clone_from(name);
         }
-        recorder.note(What::Row(row));
+        recorder.record(EventKind::Row(row));
     }
     Ok(())
 }
 
 /// Sends one small request to every pool. The request must be served, because there is no other traffic.
-async fn ask_each_pool(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
+async fn probe_pools(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
     let http = ChatClient::new()?;
     let key = "afterwards";
     let secret = db.admin().create_key(&json!({"name": key, "priority_ceiling": 0})).await?.key;
     for (place, pool) in recorder.finish()?.header.pools.iter().enumerate() {
         let node = db.nodes.get(place % db.nodes.len().max(1)).context("there is no node")?;
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let chat = Chat {
                 model: pool.name.clone(),
                 key: key.to_owned(),
@@ -71,22 +71,22 @@ async fn ask_each_pool(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
                 output_tokens: 1,
                 ..Chat::default()
             };
-            let op = recorder.begin(0, node.id, |_| Call::Chat(chat.clone()));
+            let op = recorder.start_op(0, node.id, |_| Call::Chat(chat.clone()));
             let outcome = http.call(node, op, &chat, &secret).await;
             let is_served = matches!(outcome, Outcome::Ok(_));
-            recorder.end(op, outcome);
+            recorder.finish_op(op, outcome);
             if is_served {
                 break;
             }
             // An open circuit breaker allows a probe after a short time.
-            sleep(PROBED_WITHIN).await;
+            sleep(PROBE_DELAY).await;
         }
     }
     Ok(())
 }
 
 /// Waits until there is a usage record for each arrival or the timeout expires, and returns all records.
-async fn settled_rows(admin: &Admin, recorder: &Recorder) -> anyhow::Result<Vec<crate::history::Row>> {
+async fn wait_for_rows(admin: &Admin, recorder: &Recorder) -> anyhow::Result<Vec<crate::history::Row>> {
     let arrivals = recorder.finish()?.arrivals.len();
     // A node that failed to ship its usage records waits up to ten seconds before it retries.
     let until = Instant::now() + Duration::from_secs(40);

@@ -7,11 +7,11 @@ mod collect;
 mod watch;
 
 use crate::checker::{self, Verdict};
-use crate::client::{PURSE, set_limits};
-use crate::db::{Binaries, Db, Ended, Setup};
+use crate::client::{PURSE_TOKENS, set_limits};
+use crate::db::{Binaries, Db, EarlyExit, Setup};
 use crate::fabric;
-use crate::history::{AFTERWARDS, Distances, Folded, Header, Outcome, Pool, Recorder, Tenant, What};
-use crate::nemesis::{self, Ground, Needs, Scene};
+use crate::history::{Distances, EventKind, FINAL_STAGE, Header, Outcome, Pool, Recorder, RunHistory, Tenant};
+use crate::nemesis::{self, NemesisEnv, Requirement, RunProperties};
 use crate::report;
 use crate::workload::{Key, Workload};
 use anyhow::Context;
@@ -22,12 +22,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use watch::{drain_upstream, quiet, show_progress, watch_nodes, watch_stalls};
+use watch::{drain_upstream, show_progress, wait_cluster_idle, watch_nodes, watch_stalls};
 
 /// The time allowed for clients to stop, which is longer than their request timeout.
-const CLIENTS_END_WITHIN: Duration = Duration::from_secs(15);
+const CLIENT_STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum time by which a run is extended for nemeses that have not had a turn.
-const LATE: Duration = Duration::from_secs(180);
+const OVERTIME_MAX: Duration = Duration::from_secs(180);
 /// The default number of log entries between snapshots.
 const DEFAULT_SNAPSHOT: u64 = 20_000;
 
@@ -65,25 +65,25 @@ pub(crate) async fn run(plan: &Plan, bar: &ProgressBar) -> anyhow::Result<Verdic
     std::fs::create_dir_all(&nodes_dir).with_context(|| format!("cannot make {}", nodes_dir.display()))?;
     let nodes_dir = nodes_dir.canonicalize()?;
     let recorder = Arc::new(Recorder::new(&plan.out.join(report::HISTORY))?);
-    let worked = work(plan, &nodes_dir, &recorder, bar).await;
+    let worked = execute(plan, &nodes_dir, &recorder, bar).await;
     let history = recorder.finish();
     keep_logs(&plan.out, &nodes_dir);
     worked?;
     let history = history?;
     bar.set_message("checking");
     // A search can take a long time, and Ctrl-C must still work during it.
-    let judged = tokio::task::spawn_blocking(move || (checker::judge(&history), history));
+    let judged = tokio::task::spawn_blocking(move || (checker::check_all(&history), history));
     let (findings, history) = judged.await.context("a checker broke off")?;
     let verdict = report::write(&plan.out, &history, &findings, &plan.command)?;
     Ok(verdict)
 }
 
-async fn work(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &ProgressBar) -> anyhow::Result<()> {
+async fn execute(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &ProgressBar) -> anyhow::Result<()> {
     let pools: Vec<Pool> = plan.workloads.iter().flat_map(|workload| (workload.pools)()).collect();
-    let named = nemesis::named(&plan.nemesis)?;
+    let named = nemesis::parse_lanes(&plan.nemesis)?;
     let tenants: Vec<Tenant> = plan.workloads.iter().flat_map(|workload| (workload.tenants)()).collect();
     let is_contended = pools.iter().any(|pool| pool.is_contended) || tenants.iter().any(|tenant| tenant.is_contended);
-    let ground = Ground {
+    let ground = RunProperties {
         nodes: plan.nodes,
         has_clocks: plan.with_clocks,
         has_previous: plan.binaries.previous.is_some(),
@@ -93,7 +93,7 @@ async fn work(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &ProgressB
     let asked = named.iter().flatten().map(|nemesis| nemesis.name.to_owned());
     let asked = asked.filter(|name| skipped.iter().all(|(other, _)| other != name)).collect();
     let purses = plan.workloads.iter().flat_map(|workload| (workload.keys)()).filter(|key| key.purse.is_some());
-    recorder.note(What::Run(Header {
+    recorder.record(EventKind::Run(Header {
         seed: plan.seed,
         nodes: plan.nodes,
         time_s: plan.time.as_secs(),
@@ -120,18 +120,22 @@ async fn work(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &ProgressB
     let setup = Setup {
         binaries: plan.binaries.clone(),
         nodes: plan.nodes,
-        snapshot_entries: if needs(Needs::LongLog) && !needs(Needs::Snapshots) { DEFAULT_SNAPSHOT } else { 200 },
-        with_disks: needs(Needs::Disk),
-        with_postgres: needs(Needs::Postgres) || !plan.distances.postgres.is_zero(),
-        with_redis: needs(Needs::Redis) || !plan.distances.redis.is_zero(),
+        snapshot_entries: if needs(Requirement::LongLog) && !needs(Requirement::Snapshots) {
+            DEFAULT_SNAPSHOT
+        } else {
+            200
+        },
+        with_disks: needs(Requirement::Disk),
+        with_postgres: needs(Requirement::Postgres) || !plan.distances.postgres.is_zero(),
+        with_redis: needs(Requirement::Redis) || !plan.distances.redis.is_zero(),
         distances: plan.distances,
         tls: plan.tls,
-        with_proxies: needs(Needs::Proxies),
+        with_proxies: needs(Requirement::Proxies),
         with_clocks: plan.with_clocks,
-        with_previous: needs(Needs::Previous),
+        with_previous: needs(Requirement::Previous),
         sabotage: plan.sabotage.clone(),
     };
-    let own = needs(Needs::Pool).then(nemesis::administered_pool);
+    let own = needs(Requirement::Pool).then(nemesis::administered_pool);
     let pools: Vec<Pool> = pools.into_iter().chain(own).collect();
     let db = Arc::new(Db::start(&setup, dir, &pools).await?);
     let outcome = exercise(plan, &db, recorder, lanes, bar).await;
@@ -146,7 +150,7 @@ async fn exercise(
     lanes: Vec<nemesis::Lane>,
     bar: &ProgressBar,
 ) -> anyhow::Result<()> {
-    let keys = make_keys(plan, db).await?;
+    let keys = create_keys(plan, db).await?;
     recorder.stage("work");
     let until = Instant::now() + plan.time;
     let mut side = JoinSet::new();
@@ -156,8 +160,8 @@ async fn exercise(
     side.spawn(show_progress(bar.clone(), recorder.clone(), plan.time));
     let mut nemeses = JoinSet::new();
     for lane in lanes {
-        let scene = Scene { db: db.clone(), recorder: recorder.clone() };
-        nemeses.spawn(async move { lane.run(&scene, until, until + LATE).await });
+        let scene = NemesisEnv { db: db.clone(), recorder: recorder.clone() };
+        nemeses.spawn(async move { lane.run(&scene, until, until + OVERTIME_MAX).await });
     }
     let (over, is_over) = tokio::sync::watch::channel(false);
     let mut clients = clients::start_clients(plan, db, recorder, &keys, &is_over)?;
@@ -166,26 +170,26 @@ async fn exercise(
     over.send_replace(true);
     bar.set_message("mending");
     recorder.stage("mend");
-    let healed = db.mend().await;
-    let ended = tokio::time::timeout(CLIENTS_END_WITHIN, async { while clients.join_next().await.is_some() {} }).await;
+    let healed = db.heal().await;
+    let ended = tokio::time::timeout(CLIENT_STOP_TIMEOUT, async { while clients.join_next().await.is_some() {} }).await;
     ended.context("clients did not end")?;
     if let Err(error) = healed {
         side.shutdown().await;
-        let ended = error.downcast_ref::<Ended>().is_some();
-        recorder.note(What::Unmended { error: format!("{error:#}"), ended });
+        let ended = error.downcast_ref::<EarlyExit>().is_some();
+        recorder.record(EventKind::Unmended { error: format!("{error:#}"), ended });
         return Ok(());
     }
     bar.set_message("waiting for rest");
     recorder.stage("quiet");
-    quiet(db).await;
+    wait_cluster_idle(db).await;
     side.shutdown().await;
     bar.set_message("collecting");
-    recorder.stage(AFTERWARDS);
+    recorder.stage(FINAL_STAGE);
     collect::collect(plan, db, recorder, &keys).await
 }
 
 /// Creates the users, teams and keys, and returns the key secrets by name.
-async fn make_keys(plan: &Plan, db: &Db) -> anyhow::Result<HashMap<&'static str, String>> {
+async fn create_keys(plan: &Plan, db: &Db) -> anyhow::Result<HashMap<&'static str, String>> {
     let tenants: Vec<Tenant> = plan.workloads.iter().flat_map(|workload| (workload.tenants)()).collect();
     for owner in tenants.iter().filter(|tenant| tenant.kind != "key") {
         db.admin().create_owner(owner).await?;
@@ -202,7 +206,7 @@ async fn make_keys(plan: &Plan, db: &Db) -> anyhow::Result<HashMap<&'static str,
         }
         keys.insert(name, db.admin().create_key(&fields).await?.key);
         if let Some(limit) = purse {
-            let used = i64::try_from(limit - PURSE)?;
+            let used = i64::try_from(limit - PURSE_TOKENS)?;
             let outcome = db.admin().adjust(db.node(1)?, name, used).await;
             anyhow::ensure!(matches!(outcome, Outcome::Ok(_)), "the purse {name} was not made: {outcome:?}");
         }
@@ -230,9 +234,9 @@ fn keep_logs(out: &Path, nodes_dir: &Path) {
 ///
 /// # Errors
 /// Returns an error if the history cannot be read or the report cannot be written.
-pub(crate) fn check_again(dir: &Path, command: &str) -> anyhow::Result<(Verdict, String)> {
-    let history = Folded::read(&dir.join(report::HISTORY))?;
-    let findings = checker::judge(&history);
+pub(crate) fn recheck(dir: &Path, command: &str) -> anyhow::Result<(Verdict, String)> {
+    let history = RunHistory::read(&dir.join(report::HISTORY))?;
+    let findings = checker::check_all(&history);
     let verdict = report::write(dir, &history, &findings, command)?;
     Ok((verdict, report::text(verdict, &history, &findings, command)))
 }

@@ -4,7 +4,7 @@
 use crate::client::Admin;
 use crate::clock;
 use crate::db::{Db, Node};
-use crate::history::{Recorder, What};
+use crate::history::{EventKind, Recorder};
 use indicatif::ProgressBar;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 /// The time allowed for the cluster to become idle. A killed node releases its reservations immediately, and an
 /// unresponsive node after its lease and the longest request have ended.
-const QUIET_WITHIN: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Records the longest delay of a 1 ms ticker in each second.
 pub(super) async fn watch_stalls(recorder: Arc<Recorder>) {
@@ -24,7 +24,7 @@ pub(super) async fn watch_stalls(recorder: Arc<Recorder>) {
         let now_us = clock::boot_us();
         worst_us = worst_us.max((now_us - began_us).saturating_sub(1_000));
         if now_us - noted_us >= 1_000_000 {
-            recorder.note(What::Stall { us: worst_us });
+            recorder.record(EventKind::Stall { us: worst_us });
             (worst_us, noted_us) = (0, now_us);
         }
     }
@@ -37,7 +37,7 @@ pub(super) async fn watch_nodes(db: Arc<Db>, recorder: Arc<Recorder>) {
         for node in &db.nodes {
             // A node that is down or paused does not respond.
             if let Ok(Ok(state)) = tokio::time::timeout(Duration::from_millis(300), admin.state(node)).await {
-                recorder.note(What::Node(state));
+                recorder.record(EventKind::Node(state));
             }
         }
         sleep(Duration::from_millis(500)).await;
@@ -64,8 +64,8 @@ pub(super) async fn show_progress(bar: ProgressBar, recorder: Arc<Recorder>, tim
 }
 
 /// Waits until the nodes and the upstream are idle or the timeout expires. The checker judges anything that remains.
-pub(super) async fn quiet(db: &Db) {
-    let until = Instant::now() + QUIET_WITHIN;
+pub(super) async fn wait_cluster_idle(db: &Db) {
+    let until = Instant::now() + IDLE_TIMEOUT;
     let admin = db.admin();
     while Instant::now() < until {
         let mut at_rest = db.upstream.in_flight().await.is_ok_and(|count| count == 0);
@@ -81,8 +81,8 @@ pub(super) async fn quiet(db: &Db) {
 
 /// Waits until a node is idle or the timeout expires, and returns what is still outstanding. The wait is needed because
 /// a lease may still be in the process of being released.
-pub(super) async fn rest(admin: &Admin, node: &Node) -> anyhow::Result<Vec<String>> {
-    let until = Instant::now() + QUIET_WITHIN;
+pub(super) async fn wait_node_idle(admin: &Admin, node: &Node) -> anyhow::Result<Vec<String>> {
+    let until = Instant::now() + IDLE_TIMEOUT;
     loop {
         let left = admin.outstanding(node).await?;
         if left.is_empty() || Instant::now() > until {

@@ -5,7 +5,7 @@
 use super::{Key, Workload};
 use crate::generator::{Generator, Mix, Waves};
 use crate::history::{Chat, Pool};
-use crate::rng::Chance;
+use crate::rng::Rng;
 use serde_json::json;
 use std::time::Duration;
 
@@ -90,5 +90,5 @@ fn wave(model: &str, output_tokens: u64, calls: u64, gap_ms: (u64, u64), late_ms
     };
     let late = Duration::from_millis(late_ms);
     let at = Duration::from_secs(1);
-    Waves { chat, calls, gap_ms, late, tide: Chance::of(1, model), at, made: 0 }
+    Waves { chat, calls, gap_ms, late, tide: Rng::from_seed(1, model), at, made: 0 }
 }

@@ -1,7 +1,7 @@
 //! The circuit breaker workload. A target fails periodically, so that its circuit breaker opens, is probed, and closes.
 
 use super::{Key, Workload};
-use crate::generator::{Generator, Weather};
+use crate::generator::{Generator, OutageGenerator};
 use crate::history::Pool;
 use serde_json::json;
 
@@ -27,5 +27,5 @@ fn keys() -> Vec<Key> {
 }
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
-    (0..3 + nodes).map(|_| -> Box<dyn Generator> { Box::new(Weather::new(POOL, KEY)) }).collect()
+    (0..3 + nodes).map(|_| -> Box<dyn Generator> { Box::new(OutageGenerator::new(POOL, KEY)) }).collect()
 }

@@ -8,7 +8,7 @@
 //! known.
 
 use super::{Key, Workload};
-use crate::generator::{Bound, Generator, Mix};
+use crate::generator::{Generator, Mix, StickyClient};
 use crate::history::{Pool, Tenant};
 use serde_json::json;
 
@@ -83,7 +83,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     for (of_majority, mix) in kinds {
         for _ in 0..u64::div_ceil(of_majority, nodes / 2 + 1) {
             clients.extend((1..=nodes).map(|node| -> Box<dyn Generator> {
-                Box::new(Bound { node, mix: mix.clone(), comes_ms: Some((0, 2_000)) })
+                Box::new(StickyClient { node, mix: mix.clone(), comes_ms: Some((0, 2_000)) })
             }));
         }
     }

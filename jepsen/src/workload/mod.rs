@@ -78,12 +78,12 @@ pub(crate) const WORKLOADS: [Workload; 14] = [
 ///
 /// # Errors
 /// Returns an error if a name is unknown.
-pub(crate) fn named(list: &str) -> anyhow::Result<Vec<&'static Workload>> {
+pub(crate) fn parse_list(list: &str) -> anyhow::Result<Vec<&'static Workload>> {
     if list == "all" {
         return Ok(WORKLOADS.iter().collect());
     }
     if let Some(excluded) = list.strip_prefix("all-except:") {
-        let excluded = named(excluded)?;
+        let excluded = parse_list(excluded)?;
         return Ok(WORKLOADS
             .iter()
             .filter(|workload| excluded.iter().all(|other| other.name != workload.name))

@@ -3,7 +3,7 @@
 //! Clients stay with their node, so the queue remains full while a minority of the nodes is down.
 
 use super::{Key, Workload};
-use crate::generator::{Bound, Generator, Mix};
+use crate::generator::{Generator, Mix, StickyClient};
 use crate::history::Pool;
 use serde_json::json;
 
@@ -41,7 +41,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
             pause_ms,
             leaves_one_in: u64::MAX,
         };
-        Box::new(Bound { node: number % nodes + 1, mix, comes_ms: Some((0, 1_000)) })
+        Box::new(StickyClient { node: number % nodes + 1, mix, comes_ms: Some((0, 1_000)) })
     };
     // Together, the urgent clients use about a quarter of the rate.
     let count = nodes.max(3);

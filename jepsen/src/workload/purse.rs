@@ -5,7 +5,7 @@
 //! not affect the next.
 
 use super::{Key, Workload};
-use crate::generator::{Generator, Purses};
+use crate::generator::{Generator, PurseGenerator};
 use crate::history::Pool;
 use serde_json::json;
 
@@ -46,5 +46,5 @@ fn keys() -> Vec<Key> {
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     let names: Vec<String> = KEYS.into_iter().map(str::to_owned).collect();
-    (0..2 + nodes).map(|_| -> Box<dyn Generator> { Box::new(Purses::new(POOL, &names)) }).collect()
+    (0..2 + nodes).map(|_| -> Box<dyn Generator> { Box::new(PurseGenerator::new(POOL, &names)) }).collect()
 }

@@ -8,9 +8,9 @@ use crate::history::Pool;
 use serde_json::json;
 
 /// A quota that no run exhausts.
-const AMPLE: u64 = 1_000_000_000;
+const LARGE_QUOTA: u64 = 1_000_000_000;
 /// A quota that is exhausted within the first minute.
-const SCARCE: u64 = 30_000;
+const SMALL_QUOTA: u64 = 30_000;
 
 /// The `quota` workload.
 pub(super) const WORKLOAD: Workload = Workload {
@@ -41,7 +41,7 @@ fn keys() -> Vec<Key> {
         model: "daily",
         ..Key::default()
     };
-    vec![key("ample", AMPLE), key("scarce", SCARCE), paid("rich", AMPLE), paid("poor", SCARCE)]
+    vec![key("ample", LARGE_QUOTA), key("scarce", SMALL_QUOTA), paid("rich", LARGE_QUOTA), paid("poor", SMALL_QUOTA)]
 }
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {

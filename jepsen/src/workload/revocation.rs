@@ -1,7 +1,7 @@
 //! The revocation workload. Keys are created, used on any node, revoked on one node, and then used again.
 
 use super::Workload;
-use crate::generator::{Generator, Revoking};
+use crate::generator::{Generator, RevocationGenerator};
 use crate::history::Pool;
 
 /// The `revocation` workload.
@@ -19,5 +19,7 @@ fn pools() -> Vec<Pool> {
 }
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
-    (0..1 + nodes).map(|client| -> Box<dyn Generator> { Box::new(Revoking::new(client, "revoked")) }).collect()
+    (0..1 + nodes)
+        .map(|client| -> Box<dyn Generator> { Box::new(RevocationGenerator::new(client, "revoked")) })
+        .collect()
 }

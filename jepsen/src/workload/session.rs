@@ -9,9 +9,9 @@ use serde_json::json;
 
 const POOL: &str = "agents";
 /// A budget, expressed in tokens, that no run exhausts.
-const AMPLE: u64 = 1_000_000_000;
+const LARGE_BUDGET: u64 = 1_000_000_000;
 /// A budget, expressed in tokens, that is exhausted within the first minute.
-const SCARCE: u64 = 30_000;
+const SMALL_BUDGET: u64 = 30_000;
 
 /// The `session` workload.
 pub(super) const WORKLOAD: Workload = Workload {
@@ -35,7 +35,7 @@ fn keys() -> Vec<Key> {
         model: POOL,
         ..Key::default()
     };
-    vec![key("ample-run", AMPLE), key("scarce-run", SCARCE)]
+    vec![key("ample-run", LARGE_BUDGET), key("scarce-run", SMALL_BUDGET)]
 }
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {

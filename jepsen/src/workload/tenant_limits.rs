@@ -9,9 +9,9 @@ use serde_json::json;
 
 const POOL: &str = "shared";
 /// A quota that no run exhausts.
-const AMPLE: u64 = 1_000_000_000;
+const LARGE_QUOTA: u64 = 1_000_000_000;
 /// A quota that is exhausted within the first minute.
-const SCARCE: u64 = 30_000;
+const SMALL_QUOTA: u64 = 30_000;
 
 /// The `limited` workload.
 pub(super) const WORKLOAD: Workload = Workload {
@@ -43,8 +43,8 @@ fn tenants() -> Vec<Tenant> {
         rps: 10 * size,
         burst_requests: 10 * size,
         concurrent: 1 + size,
-        tokens_per_day: AMPLE * size,
-        budget_per_day: AMPLE * size * NANO_USD_PER_TOKEN,
+        tokens_per_day: LARGE_QUOTA * size,
+        budget_per_day: LARGE_QUOTA * size * NANO_USD_PER_TOKEN,
         is_ample: false,
         is_contended: false,
     };
@@ -61,7 +61,7 @@ fn tenants() -> Vec<Tenant> {
         tenant("key", "busy", &["busy"], 1),
         Tenant {
             tokens_per_day: 0,
-            budget_per_day: SCARCE * NANO_USD_PER_TOKEN,
+            budget_per_day: SMALL_QUOTA * NANO_USD_PER_TOKEN,
             ..tenant("key", "thrifty", &["thrifty"], 1)
         },
         tenant("user", "ann", &["busy", "thrifty", "of-ann"], 2),

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The free space, in bytes, below which a disk counts as full. No log could keep growing for long with less.
-const ROOM_MIN: u64 = 1 << 20;
+const FREE_BYTES_MIN: u64 = 1 << 20;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A data directory that this process has locked until the value is dropped.
 #[derive(Debug)]
@@ -48,24 +48,24 @@ impl DataDir {
     ///
     /// In the meantime the process stays alive but not ready, and `/health` reports the cause. The supervisor thus
     /// restarts the process only when a restart can help.
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_space(&self) {
         let mut is_logged = false;
         while self.is_full() {
             if !std::mem::replace(&mut is_logged, true) {
                 tracing::error!(path = %self.path.display(), "the disk is full; free up space and restart this node");
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     fn is_full(&self) -> bool {
-        rustix::fs::statvfs(&self.path).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM_MIN)
+        rustix::fs::statvfs(&self.path).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
     }
 
     /// Returns a message if the data was copied from another directory, which another process may be using.
     ///
     /// The check uses the directory's inode number, which a move on the same disk preserves.
-    pub(crate) fn was_copied(&self) -> Option<String> {
+    pub(crate) fn copy_warning(&self) -> Option<String> {
         let number = std::fs::metadata(&self.path).ok()?.ino().to_string();
         let file = self.path.join("place");
         let before = std::fs::read_to_string(&file).ok();
@@ -105,7 +105,7 @@ mod tests {
     fn a_copied_directory_is_detected_once() {
         let dir = tempfile::tempdir().unwrap();
         let [first, copy, moved] = ["first", "copy", "moved"].map(|name| dir.path().join(name));
-        let of = |path: &Path| DataDir::open(path).unwrap().was_copied();
+        let of = |path: &Path| DataDir::open(path).unwrap().copy_warning();
         assert_eq!((of(&first), of(&first)), (None, None));
         std::fs::create_dir(&copy).unwrap();
         std::fs::copy(first.join("place"), copy.join("place")).unwrap();

@@ -3,8 +3,8 @@
 //! Dev mode runs the same node as `serve`. Only the configuration and the output differ.
 
 use super::data_dir::{DataDir, write_private};
-use super::dev_models::{self, Found};
-use super::{Plan, one, sentences};
+use super::dev_models::{self, DiscoveredProvider};
+use super::{Plan, fault_messages, format_error_chain};
 use anyhow::Context;
 use clap::Args;
 use config_loader::{Config, DEV_FILE, Layer, Sources};
@@ -60,8 +60,8 @@ impl DevArgs {
             }
             Ok(())
         });
-        let config = loaded.map_err(sentences)?.config;
-        let data = data.expect("load_with prepares every configuration").map_err(one)?;
+        let config = loaded.map_err(fault_messages)?.config;
+        let data = data.expect("load_with prepares every configuration").map_err(format_error_chain)?;
         for (key, listen) in [("http.listen", &config.api.http.listen), ("peer.listen", &config.raft.peer.listen)] {
             if !listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
                 return Err(vec![format!(
@@ -70,7 +70,7 @@ impl DevArgs {
                 )]);
             }
         }
-        let banner = Banner { found, asked: self.local, opens: !self.no_browser, ..Banner::of(&config) };
+        let banner = Banner { found, asked: self.local, opens: !self.no_browser, ..Banner::from_config(&config) };
         Ok(Plan { config, data, dev: Some(banner), files: None })
     }
 
@@ -167,7 +167,7 @@ pub(super) async fn key(identity: &Identity, data_dir: &Path) -> anyhow::Result<
 pub(super) struct Banner {
     model: Option<String>,
     /// The providers and local servers that were discovered.
-    found: Vec<Found>,
+    found: Vec<DiscoveredProvider>,
     /// Whether discovery of local servers was requested.
     asked: bool,
     /// Whether to open the console in a browser.
@@ -177,7 +177,7 @@ pub(super) struct Banner {
 
 impl Banner {
     /// Chooses the model of the examples: a built-in one if there is one.
-    fn of(config: &Config) -> Self {
+    fn from_config(config: &Config) -> Self {
         let named = || config.api.pools().filter(|(label, _)| !label.contains('*'));
         let built_in = named().find(|(_, pool)| pool.dialect == Dialect::Loopback);
         let model = built_in.or_else(|| named().next()).map(|(label, _)| label.to_owned());
@@ -208,7 +208,7 @@ impl Banner {
             "Tokligence Gateway {} is running in dev mode (single node)\n\n  Base URL   {url}/v1\n  API key    {key}\n  Admin key  stored in {dir}/admin-key\n  Console    {console}\n",
             env!("CARGO_PKG_VERSION")
         );
-        for Found { by, models, .. } in &self.found {
+        for DiscoveredProvider { by, models, .. } in &self.found {
             let _ = writeln!(text, "  Models     {} (from {by})", models.join(", "));
         }
         if self.found.is_empty() {
@@ -233,7 +233,7 @@ impl Banner {
                  -d '{{\"model\":\"{model}\",\"messages\":[{{\"role\":\"user\",\"content\":\"hello\"}}]{stream}}}'\n"
             );
         }
-        if let Some(Found { example, .. }) = self.found.first() {
+        if let Some(DiscoveredProvider { example, .. }) = self.found.first() {
             let _ = write!(text, "\nTo call a real model, use \"model\":\"{example}\".\n");
         }
         text.push('\n');

@@ -72,17 +72,17 @@ const PROVIDERS: [Provider; 6] = [
 ///
 /// Sources: `docs.ollama.com/api`, `docs.vllm.ai/en/latest/serving/openai_compatible_server`, `lmstudio.ai/docs`,
 /// 2026-12.
-const LOCAL: [(&str, u16); 3] = [("Ollama", 11_434), ("vLLM", 8_000), ("LM Studio", 1_234)];
+const LOCAL_SERVERS: [(&str, u16); 3] = [("Ollama", 11_434), ("vLLM", 8_000), ("LM Studio", 1_234)];
 
 /// The maximum time that a local server can take to list its models. It is on loopback, so distance does not matter.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The maximum size of a model list response, in bytes.
 const BYTES_MAX: u64 = 1 << 20;
 
 /// A discovered provider or local server whose models are served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct DiscoveredProvider {
     /// The variable name or address through which the models were discovered.
     pub(super) by: String,
     /// The model names or name patterns.
@@ -92,7 +92,7 @@ pub(super) struct Found {
 }
 
 /// Adds the providers whose API keys are in the environment. Models that are already configured are unchanged.
-pub(super) fn add_providers(config: &mut Config) -> Vec<Found> {
+pub(super) fn add_providers(config: &mut Config) -> Vec<DiscoveredProvider> {
     let mut found = Vec::new();
     for provider in &PROVIDERS {
         let key = Secret::new(format!("env:{}", provider.variable));
@@ -104,7 +104,7 @@ pub(super) fn add_providers(config: &mut Config) -> Vec<Found> {
         for model in provider.models {
             config.provider.local.pools.entry((*model).to_owned()).or_insert_with(|| pool.clone());
         }
-        found.push(Found {
+        found.push(DiscoveredProvider {
             by: provider.variable.to_owned(),
             models: provider.models.iter().map(|model| (*model).to_owned()).collect(),
             example: provider.example.to_owned(),
@@ -114,27 +114,27 @@ pub(super) fn add_providers(config: &mut Config) -> Vec<Found> {
 }
 
 /// Adds the models of the local servers that respond.
-pub(super) fn add_local(config: &mut Config) -> Vec<Found> {
-    let answering = LOCAL.iter().filter_map(|(name, port)| {
+pub(super) fn add_local(config: &mut Config) -> Vec<DiscoveredProvider> {
+    let answering = LOCAL_SERVERS.iter().filter_map(|(name, port)| {
         let address = SocketAddr::from(([127, 0, 0, 1], *port));
-        Some((format!("{name} at {address}"), address, models_at(address)?))
+        Some((format!("{name} at {address}"), address, fetch_models(address)?))
     });
     answering.filter_map(|(by, address, models)| add_server(config, by, address, models)).collect()
 }
 
-fn add_server(config: &mut Config, by: String, address: SocketAddr, models: Vec<String>) -> Option<Found> {
+fn add_server(config: &mut Config, by: String, address: SocketAddr, models: Vec<String>) -> Option<DiscoveredProvider> {
     let example = models.first()?.clone();
     for model in &models {
         let pool = Pool { base_url: format!("http://{address}/v1"), ..Pool::default() };
         config.provider.local.pools.entry(model.clone()).or_insert(pool);
     }
-    Some(Found { by, models, example })
+    Some(DiscoveredProvider { by, models, example })
 }
 
 /// Returns the models that an OpenAI-compatible server lists, or `None` if no server responds.
-fn models_at(address: SocketAddr) -> Option<Vec<String>> {
-    let mut stream = TcpStream::connect_timeout(&address, ANSWER_WITHIN).ok()?;
-    stream.set_read_timeout(Some(ANSWER_WITHIN)).ok()?;
+fn fetch_models(address: SocketAddr) -> Option<Vec<String>> {
+    let mut stream = TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT).ok()?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).ok()?;
     // An HTTP/1.0 response is never chunked, and ends when the connection closes.
     let request = format!("GET /v1/models HTTP/1.0\r\nHost: {address}\r\nAccept: application/json\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
@@ -144,7 +144,7 @@ fn models_at(address: SocketAddr) -> Option<Vec<String>> {
     let mut piece = [0; 4_096];
     while let Ok(read) = reader.read(&mut piece) {
         answer.extend_from_slice(&piece[..read]);
-        if read == 0 || clock::boot() > began + ANSWER_WITHIN {
+        if read == 0 || clock::boot() > began + RESPONSE_TIMEOUT {
             break;
         }
     }
@@ -176,7 +176,7 @@ mod tests {
         let address = serving(
             "HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n{\"object\":\"list\",\"data\":[{\"id\":\"llama3:8b\"},{\"id\":\"m\"}]}",
         );
-        let models = models_at(address).unwrap();
+        let models = fetch_models(address).unwrap();
         let mut config = Config::default();
         config.provider.local.pools.insert("m".into(), Pool::default());
         let found = add_server(&mut config, "Ollama".into(), address, models).unwrap();
@@ -188,8 +188,8 @@ mod tests {
 
     #[test]
     fn another_program_on_the_port_is_not_treated_as_a_model_server() {
-        assert_eq!(models_at(serving("HTTP/1.0 404 Not Found\r\n\r\n{\"data\":[]}")), None);
-        assert_eq!(models_at(serving("SSH-2.0-x\r\n")), None);
+        assert_eq!(fetch_models(serving("HTTP/1.0 404 Not Found\r\n\r\n{\"data\":[]}")), None);
+        assert_eq!(fetch_models(serving("SSH-2.0-x\r\n")), None);
         assert_eq!(add_server(&mut Config::default(), "Ollama".into(), ([127, 0, 0, 1], 1).into(), Vec::new()), None);
     }
 }

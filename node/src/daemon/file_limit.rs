@@ -6,10 +6,10 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The file descriptors reserved for databases, Redis, other nodes, the log and other files.
-const OTHERS: u64 = 256;
+const RESERVED_FDS: u64 = 256;
 
 /// The minimum number of client connections for a usable gateway.
-const LEAST: usize = 16;
+const CONNECTIONS_MIN: usize = 16;
 
 /// Raises the soft limit to the hard limit. Returns the resulting limit, or `None` if there is no limit.
 pub(super) fn raise_limit() -> Option<u64> {
@@ -22,9 +22,9 @@ pub(super) fn raise_limit() -> Option<u64> {
 /// Returns the maximum number of concurrent client connections: `wanted`, capped by the open file limit.
 pub(super) fn connections(wanted: usize, files_max: Option<u64>) -> usize {
     // Most connected clients are waiting or idle.
-    let fit = files_max.map_or(u64::MAX, |files| (files / 4 * 3).saturating_sub(OTHERS));
+    let fit = files_max.map_or(u64::MAX, |files| (files / 4 * 3).saturating_sub(RESERVED_FDS));
     let fit = usize::try_from(fit).unwrap_or(usize::MAX);
-    wanted.min(fit.max(LEAST))
+    wanted.min(fit.max(CONNECTIONS_MIN))
 }
 
 #[cfg(test)]
@@ -39,7 +39,7 @@ mod tests {
             (20_000, Some(4_096), 2_816),
             (20_000, Some(1_024), 512),
             (100, Some(1_024), 100),
-            (20_000, Some(64), LEAST),
+            (20_000, Some(64), CONNECTIONS_MIN),
         ] {
             assert_eq!(connections(wanted, files), expected, "{files:?}");
         }

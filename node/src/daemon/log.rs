@@ -4,7 +4,7 @@ mod rate_limit;
 
 use anyhow::Context;
 use config_loader::{Log, LogFormat};
-use rate_limit::Flood;
+use rate_limit::LogRateLimiter;
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
 use tracing_subscriber::prelude::*;
@@ -25,7 +25,7 @@ pub(super) fn start(log: &Log) -> anyhow::Result<()> {
         .with_context(|| format!("{source}: `{directives}` is not a valid log filter"))?;
     // This module logs unknown `database_url` parameters with their values, so a typo could expose a password.
     let filter = filter.add_directive("sqlx_postgres::options=off".parse()?);
-    let lines = tracing_subscriber::registry().with(filter).with(Flood::default());
+    let lines = tracing_subscriber::registry().with(filter).with(LogRateLimiter::default());
     let is_json = log.format == LogFormat::Json;
     let shown = fmt::layer().with_writer(move || TracedLine { is_json });
     let started = match log.format {

@@ -1,6 +1,6 @@
 //! `gatewayd migrate`: migrates the database to this version's schema and exits. Nodes also migrate on startup.
 
-use super::{one, print, sentences};
+use super::{fault_messages, format_error_chain, print};
 use base::clock;
 use config_loader::{FileArgs, Sources, database_address};
 use gateway_config::Secret;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use store::db::{Database, DatabaseError};
 
 /// The maximum time to wait for a database that has just been started.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Migrates the configured database.
 ///
@@ -27,13 +27,15 @@ pub(super) fn run(args: &FileArgs) -> Result<ExitCode, Vec<String>> {
         }
         Ok(())
     });
-    let config = loaded.map_err(sentences)?.config;
+    let config = loaded.map_err(fault_messages)?.config;
     let url = database_address(&config.api, &config.raft.node.data_dir).map_err(|problem| vec![problem.to_string()])?;
     // A crypto provider may already be installed when a test runs this.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| one(error.into()))?;
-    runtime.block_on(migrate(&url)).map_err(|error| one(error.into()))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| format_error_chain(error.into()))?;
+    runtime.block_on(migrate(&url)).map_err(|error| format_error_chain(error.into()))?;
     print("The database schema is up to date.\n")
 }
 
@@ -42,7 +44,7 @@ async fn migrate(url: &str) -> Result<(), DatabaseError> {
     loop {
         let database = Database::open(url).await?;
         match database.prepare().await {
-            Err(error) if database.is_absent(&error) && clock::boot() < began + PATIENCE => {
+            Err(error) if database.is_unavailable(&error) && clock::boot() < began + CONNECT_TIMEOUT => {
                 // A closed standard error is no reason to stop.
                 let _ = writeln!(std::io::stderr(), "gatewayd: {error}; waiting for the database");
                 database.close().await;

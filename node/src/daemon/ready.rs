@@ -17,11 +17,11 @@ struct Content {
 
 /// A guard for the file. Dropping the guard removes the file.
 #[derive(Debug)]
-pub(super) struct Ready {
+pub(super) struct ReadyFile {
     path: PathBuf,
 }
 
-impl Ready {
+impl ReadyFile {
     /// Removes the file left by a killed process, because it would contain the wrong address.
     pub(super) fn clear(data_dir: &Path) {
         // The file usually does not exist. If it cannot be removed, writing the new file reports the error.
@@ -48,7 +48,7 @@ impl Ready {
     }
 }
 
-impl Drop for Ready {
+impl Drop for ReadyFile {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_file(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "failed to delete the readiness file");
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn the_file_exists_exactly_while_the_node_serves() {
         let dir = tempfile::tempdir().unwrap();
-        let ready = Ready::write(dir.path(), "127.0.0.1:8081".parse().unwrap(), 3).unwrap();
+        let ready = ReadyFile::write(dir.path(), "127.0.0.1:8081".parse().unwrap(), 3).unwrap();
         let text = std::fs::read_to_string(dir.path().join("ready.json")).unwrap();
         let expected = format!(
             r#"{{"address":"127.0.0.1:8081","node_id":3,"pid":{},"version":"{}"}}"#,

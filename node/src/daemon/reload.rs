@@ -9,7 +9,7 @@ use jobs::{Job, Jobs, Schedule, blocking};
 use std::time::Duration;
 
 /// The interval between checks of the file.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most recently loaded configuration.
 pub(super) struct Reload {
@@ -29,14 +29,14 @@ impl Reload {
 
     /// Starts the job that checks the file for changes.
     pub(super) fn start(self, jobs: &Jobs, admin: Admin) {
-        jobs.schedule(Job::new("config-reload"), Schedule::every(LOOK_EVERY), (self, admin), |(reload, admin)| {
+        jobs.schedule(Job::new("config-reload"), Schedule::every(POLL_INTERVAL), (self, admin), |(reload, admin)| {
             Box::pin(async move {
                 let files = reload.files.clone();
                 let text = blocking::run(move || read(&files)).await?;
                 if text != reload.text {
                     reload.text = text;
                     reload.is_valid = false;
-                    reload.take_over(admin).await;
+                    reload.apply_changes(admin).await;
                 }
                 if reload.is_valid {
                     Ok(())
@@ -47,7 +47,7 @@ impl Reload {
         });
     }
 
-    async fn take_over(&mut self, admin: &Admin) {
+    async fn apply_changes(&mut self, admin: &Admin) {
         let files = self.files.clone();
         let loaded = match blocking::run(move || files.load()).await {
             Ok(loaded) => loaded.config,

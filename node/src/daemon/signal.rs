@@ -10,11 +10,11 @@ use tokio::sync::watch;
 
 /// A counter of the shutdown signals received.
 #[derive(Debug)]
-pub(super) struct Stop {
+pub(super) struct ShutdownSignals {
     signals: watch::Receiver<u32>,
 }
 
-impl Stop {
+impl ShutdownSignals {
     /// Starts listening for signals. Call this before any slow work, so that no early signal is lost.
     ///
     /// # Errors
@@ -43,16 +43,16 @@ impl Stop {
     }
 
     /// Waits for the first signal.
-    pub(super) async fn first(&self) {
-        self.at_least(1).await;
+    pub(super) async fn wait_first(&self) {
+        self.wait_for_count(1).await;
     }
 
     /// Waits for the second signal.
-    pub(super) async fn second(&self) {
-        self.at_least(2).await;
+    pub(super) async fn wait_second(&self) {
+        self.wait_for_count(2).await;
     }
 
-    async fn at_least(&self, count: u32) {
+    async fn wait_for_count(&self, count: u32) {
         // The sender lives as long as the runtime. Once it is gone, no more signals can arrive.
         if self.signals.clone().wait_for(|seen| *seen >= count).await.is_err() {
             std::future::pending::<()>().await;

@@ -1,8 +1,8 @@
 //! Proptest strategies that generate arbitrary entries with every type of operation.
 
 use ledger::entry::{
-    Amounts, End, Entry, LeaseId, Op, PoolReport, ProbeId, ProviderReport, RateReport, Refund, Report, SessionStart,
-    SliceReduction,
+    Amounts, Entry, LeaseId, Op, PoolReport, ProbeId, ProviderReport, RateReport, Refund, Report, ReservationEnd,
+    SessionStart, SliceReduction,
 };
 use ledger::model::{
     BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
@@ -198,7 +198,11 @@ fn caller_amounts() -> impl Strategy<Value = CallerAmounts> {
 }
 
 fn report() -> impl Strategy<Value = Report> {
-    let end = (number(), option::of(spend()), number()).prop_map(|(seq, used, requests)| End { seq, used, requests });
+    let end = (number(), option::of(spend()), number()).prop_map(|(seq, used, requests)| ReservationEnd {
+        seq,
+        used,
+        requests,
+    });
     let shares = vec((pool(), number()), 0..3);
     let reduction = (number(), caller_amounts(), number());
     let lowered = vec(reduction.prop_map(|(seq, amounts, overrun)| SliceReduction { seq, amounts, overrun }), 0..3);

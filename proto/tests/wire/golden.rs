@@ -1,8 +1,8 @@
 //! Golden bytes written by past releases. They must always decode, so add new fixtures and never edit existing ones.
 
 use ledger::entry::{
-    Amounts, End, Entry, LeaseId, Op, PoolReport, ProbeId, ProviderReport, RateReport, Refund, Report, SessionStart,
-    SliceReduction,
+    Amounts, Entry, LeaseId, Op, PoolReport, ProbeId, ProviderReport, RateReport, Refund, Report, ReservationEnd,
+    SessionStart, SliceReduction,
 };
 use ledger::model::{
     BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
@@ -55,7 +55,7 @@ pub(crate) fn per_request() -> [Entry; 2] {
         oldest_slot: 12_345,
         ..PoolReport::default()
     }];
-    let ends = vec![End { seq: 4_004, used: Some(Spend::tokens(950)), requests: 0 }];
+    let ends = vec![ReservationEnd { seq: 4_004, used: Some(Spend::tokens(950)), requests: 0 }];
     let report = Report { pools, absorbed: vec![4_004], ends, low: 4_005, ..Report::default() };
     [one(reserve(vec![tenant(ScopeKind::Key, 0x10)])), one(Op::Contact { who: who(), report })]
 }
@@ -97,9 +97,9 @@ fn report() -> Report {
         oldest_slot: 12_340,
     };
     let ends = vec![
-        End { seq: 4_001, used: Some(Spend::tokens(300)), requests: 0 },
-        End { seq: 4_002, used: Some(Spend::tokens(0)), requests: 0 },
-        End { seq: 4_003, used: None, requests: 0 },
+        ReservationEnd { seq: 4_001, used: Some(Spend::tokens(300)), requests: 0 },
+        ReservationEnd { seq: 4_002, used: Some(Spend::tokens(0)), requests: 0 },
+        ReservationEnd { seq: 4_003, used: None, requests: 0 },
     ];
     let pools = vec![first, PoolReport { pool: PoolId(u32::MAX), ..PoolReport::default() }];
     Report { pools, absorbed: vec![3_999, 4_000, u64::MAX], ends, low: 3_998, ..Report::default() }
@@ -110,17 +110,17 @@ fn later() -> Vec<Entry> {
     let one = |ops| Entry { proposer_term: 6, stamp: Stamp(2_345_678_901), ops };
     let quotas = tenant(ScopeKind::Key, 0x60).quotas;
     let quotas = quotas.with(QuotaWindow::Month.tokens(), Some(QuotaLimit { most: 9_000_000, soft: true }));
-    let quotas = quotas.with(QuotaWindow::Day.money(), Some(QuotaLimit { most: 1_000_000_000, soft: true }));
-    let quotas = quotas.with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(20_000_000_000)));
+    let quotas = quotas.with(QuotaWindow::Day.budget(), Some(QuotaLimit { most: 1_000_000_000, soft: true }));
+    let quotas = quotas.with(QuotaWindow::Month.budget(), Some(QuotaLimit::hard(20_000_000_000)));
     let budgeted = TenantLimits { quotas, ..tenant(ScopeKind::Key, 0x60) };
     let spent = Spend { tokens: 950, cost_nano_usd: 11_000_000, ..Spend::default() };
-    let ends = vec![End { seq: 4_004, used: Some(spent), requests: 0 }];
+    let ends = vec![ReservationEnd { seq: 4_004, used: Some(spent), requests: 0 }];
     let probe = ProbeId { node: NodeId(3), incarnation: Incarnation(77), number: 12 };
     let lendable = TenantLimits { requests: None, tokens: None, concurrent: None, ..tenant(ScopeKind::Key, 0x70) };
     let lowered = vec![SliceReduction { seq: 4_006, amounts: CallerAmounts::tokens(70_000), overrun: 0 }];
     let totals = Quotas::default()
         .with(QuotaWindow::Total.tokens(), Some(QuotaLimit::hard(8_000_000)))
-        .with(QuotaWindow::Total.money(), Some(QuotaLimit::hard(5_000_000_000)));
+        .with(QuotaWindow::Total.budget(), Some(QuotaLimit::hard(5_000_000_000)));
     let run = TenantLimits { quotas: totals, requests: None, tokens: None, ..tenant(ScopeKind::Session, 0x80) };
     let of_caller = CallerAmounts {
         spend: Spend { tokens: 120_000, cost_nano_usd: 40_000_000, extra_tokens: 60_000, output_tokens: 0 },
@@ -129,7 +129,7 @@ fn later() -> Vec<Entry> {
     };
     let of_slice = Report {
         lowered: vec![SliceReduction { seq: 4_008, amounts: of_caller, overrun: 7_000 }],
-        ends: vec![End { seq: 4_009, used: Some(spent), requests: 31 }],
+        ends: vec![ReservationEnd { seq: 4_009, used: Some(spent), requests: 31 }],
         ..Report::default()
     };
     let every_quota = QuotaKind::ALL.into_iter().zip(1_u64..).fold(Quotas::default(), |quotas, (kind, number)| {
@@ -145,7 +145,7 @@ fn later() -> Vec<Entry> {
         ]),
         one(vec![
             Op::RollMonth { month: 680 },
-            Op::AdjustQuota { limits: budgeted, kind: QuotaWindow::Month.money(), delta: -70_000, by: "ann".into() },
+            Op::AdjustQuota { limits: budgeted, kind: QuotaWindow::Month.budget(), delta: -70_000, by: "ann".into() },
             Op::Reserve {
                 who: who(),
                 seq: 4_005,
@@ -216,7 +216,7 @@ fn later() -> Vec<Entry> {
                 },
             },
             Op::ChangeSession { scope: run.scope, stop: true, tokens: 1_000, cost_nano_usd: 2_000, by: "ann".into() },
-            Op::Exhausted { scope: run.scope, kind: QuotaWindow::Total.money() },
+            Op::Exhausted { scope: run.scope, kind: QuotaWindow::Total.budget() },
         ]),
         one(vec![
             Op::Lend { who: who(), seq: 4_008, amounts: of_caller, tenants: [tenant(ScopeKind::Key, 0xa0)].into() },
@@ -250,7 +250,7 @@ fn apart() -> Vec<Op> {
         refunds: vec![Refund { slot: 12_347, units: [0, 0, 31, 41] }],
         ..PoolReport::default()
     }];
-    let ends = vec![End { seq: 4_010, used: Some(spend), requests: 0 }];
+    let ends = vec![ReservationEnd { seq: 4_010, used: Some(spend), requests: 0 }];
     vec![
         Op::SetPool { name: "claude".into(), limits, request_us_max: 600_000_000 },
         Op::Grant { who: who(), pool: PoolId(2), amounts: Amounts::new([0, 0, 5_000, 700], 0) },
@@ -274,7 +274,7 @@ fn time_rules() -> Vec<Op> {
         (pool.clone(), TimedValue::Tokens(None)),
         (pool.clone(), TimedValue::Concurrent(Some(0))),
         (pool.clone(), TimedValue::Weight(30)),
-        (TimedSubject::Tenant(key.scope), TimedValue::Quota(QuotaWindow::Month.money(), Some(9_000_000_000))),
+        (TimedSubject::Tenant(key.scope), TimedValue::Quota(QuotaWindow::Month.budget(), Some(9_000_000_000))),
         (TimedSubject::Tier("external".into()), TimedValue::Priority(4)),
     ];
     let rule = TimeRule { name: "night".into(), text: "{\"from\":\"22:00\"}".into(), sets };

@@ -12,15 +12,15 @@ use parking_lot::Mutex;
 
 /// The maximum difference between clocks that are considered to agree. It far exceeds both the network latency between
 /// nodes and the skew between synchronized clocks.
-pub const CLOSE_US: u64 = 5_000_000;
+pub const SKEW_MAX_US: u64 = 5_000_000;
 
 /// The interval at which the warning about a skewed clock is repeated.
-const AGAIN_US: u64 = 3_600_000_000;
+const WARN_INTERVAL_US: u64 = 3_600_000_000;
 
 /// The boot clock time at which a member's clock was queried.
-pub(super) struct ClockQuestion(u64);
+pub(super) struct ClockProbe(u64);
 
-impl ClockQuestion {
+impl ClockProbe {
     pub(super) fn now() -> Self {
         Self(clock::boot_us())
     }
@@ -59,8 +59,11 @@ pub struct ClockComparison {
 
 impl ClockComparison {
     /// Returns the members whose clocks are skewed, with their offsets.
-    pub fn off(&self) -> impl Iterator<Item = (NodeId, i64)> {
-        self.ahead_us.iter().map(|(&node, &ahead)| (node, ahead)).filter(|(_, ahead)| ahead.unsigned_abs() > CLOSE_US)
+    pub fn skewed_members(&self) -> impl Iterator<Item = (NodeId, i64)> {
+        self.ahead_us
+            .iter()
+            .map(|(&node, &ahead)| (node, ahead))
+            .filter(|(_, ahead)| ahead.unsigned_abs() > SKEW_MAX_US)
     }
 }
 
@@ -84,12 +87,12 @@ impl Clocks {
         let of_voters = members.iter().filter(|(member, _)| member.role == Role::Voter);
         let ahead: Vec<i64> = of_voters.filter_map(|(_, standing)| standing.as_ref()?.clock_ahead_us).collect();
         self.0.lock().is_known |= ahead.len() > voters / 2;
-        let agreed = agreed(ahead, voters);
+        let agreed = majority_offset(ahead, voters);
         match agreed {
-            _ if voters < 2 => clock::agree(None),
+            _ if voters < 2 => clock::set_cluster_offset(None),
             // This node agrees with the majority. Its own clock is equally good and has no network measurement error.
-            Some(ahead) if ahead.unsigned_abs() <= CLOSE_US => clock::agree(Some(0)),
-            Some(ahead) => clock::agree(Some(ahead)),
+            Some(ahead) if ahead.unsigned_abs() <= SKEW_MAX_US => clock::set_cluster_offset(Some(0)),
+            Some(ahead) => clock::set_cluster_offset(Some(ahead)),
             // Keep the previously agreed time.
             None => {}
         }
@@ -105,9 +108,9 @@ impl Clocks {
     fn log(&self, own: NodeId, now: ClockComparison) {
         let mut state = self.0.lock();
         let at_us = clock::boot_us();
-        state.reported.retain(|node, _| now.off().any(|(off, _)| off == *node));
-        for (node, ahead_us) in now.off() {
-            if state.reported.get(&node).is_some_and(|logged_us| at_us.saturating_sub(*logged_us) < AGAIN_US) {
+        state.reported.retain(|node, _| now.skewed_members().any(|(off, _)| off == *node));
+        for (node, ahead_us) in now.skewed_members() {
+            if state.reported.get(&node).is_some_and(|logged_us| at_us.saturating_sub(*logged_us) < WARN_INTERVAL_US) {
                 continue;
             }
             state.reported.insert(node, at_us);
@@ -131,12 +134,12 @@ impl Clocks {
 
 /// Returns the clock offset that a majority of all voters agrees on. Returns `None` if too few voters responded or
 /// their clocks differ.
-fn agreed(mut ahead_us: Vec<i64>, voters: usize) -> Option<i64> {
+fn majority_offset(mut ahead_us: Vec<i64>, voters: usize) -> Option<i64> {
     ahead_us.sort_unstable();
     let majority = voters / 2 + 1;
     let spread = |group: &&[i64]| group[majority - 1].abs_diff(group[0]);
     let closest = ahead_us.windows(majority).min_by_key(spread)?;
-    (spread(&closest) <= CLOSE_US).then(|| closest[majority / 2])
+    (spread(&closest) <= SKEW_MAX_US).then(|| closest[majority / 2])
 }
 
 #[cfg(test)]
@@ -157,7 +160,7 @@ mod tests {
         let all = Clocks::default();
         all.compare(1, &mut members(clocks));
         let now = all.0.lock().now.clone();
-        (now.off().collect(), now.is_agreed)
+        (now.skewed_members().collect(), now.is_agreed)
     }
 
     #[test]
@@ -172,10 +175,10 @@ mod tests {
 
     #[test]
     fn an_unresponsive_member_has_no_vote_but_counts_toward_the_total() {
-        assert_eq!(agreed(vec![], 3), None);
-        assert_eq!(agreed(vec![0], 3), None);
-        assert_eq!(agreed(vec![0, 7], 3), Some(7));
-        assert_eq!(agreed(vec![0, DAY_US, DAY_US], 5), None);
-        assert_eq!(agreed(vec![DAY_US, 0, 1, DAY_US, 2], 5), Some(1));
+        assert_eq!(majority_offset(vec![], 3), None);
+        assert_eq!(majority_offset(vec![0], 3), None);
+        assert_eq!(majority_offset(vec![0, 7], 3), Some(7));
+        assert_eq!(majority_offset(vec![0, DAY_US, DAY_US], 5), None);
+        assert_eq!(majority_offset(vec![DAY_US, 0, 1, DAY_US, 2], 5), Some(1));
     }
 }

@@ -12,22 +12,22 @@ use super::Participant;
 use base::clock;
 
 /// The interval at which the leader checks its own membership. Local; no network is involved.
-const EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time within which the initiator of a change is expected to start the second step.
 ///
 /// Both steps run on the leader, and the time is measured from the commit of the first step, so distance cannot affect
 /// it.
-const AFTER: Duration = Duration::from_secs(2);
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The timeout for the second step, after which the step is retried.
-const WITHIN: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks for interrupted membership changes until the node leaves the cluster. Only the leader completes them.
 pub(super) async fn finish(group: Participant, reporter: &jobs::Reporter) {
     let mut seen = None;
     while !group.has_ended() {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let now = group.inner.raft.metrics().borrow_watched().clone();
         let at = now.membership_config.log_id();
         let change = now.membership_config.membership();
@@ -41,14 +41,15 @@ pub(super) async fn finish(group: Participant, reporter: &jobs::Reporter) {
         }
         let since = seen.filter(|(index, _)| Some(*index) == at.map(|at| at.index));
         let (_, since) = *seen.insert(since.unwrap_or_else(|| (at.map_or(0, |at| at.index), clock::boot())));
-        let Some(voters) = change.get_joint_config().last().filter(|_| clock::boot().saturating_sub(since) >= AFTER)
+        let Some(voters) =
+            change.get_joint_config().last().filter(|_| clock::boot().saturating_sub(since) >= GRACE_PERIOD)
         else {
             continue;
         };
         tracing::info!(?voters, "completing an interrupted membership change");
         // Only a removal takes away a vote, so a node that is no longer a voter is not kept as a learner.
         let ended = group.inner.raft.change_membership(ChangeMembers::ReplaceAllVoters(voters.clone()), false);
-        match tokio::time::timeout(WITHIN, ended).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, ended).await {
             Ok(Ok(_)) => reporter.success(),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "the membership change has not completed yet");

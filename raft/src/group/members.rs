@@ -14,11 +14,11 @@ use crate::network::{self, ChangeResult};
 use crate::types::NodeId;
 
 /// The maximum number of attempts for a membership change while the leader is changing.
-const TRIES: usize = 20;
+const ATTEMPTS_MAX: usize = 20;
 
 /// The pause before a change is retried while there is no leader. All attempts together outlast an election at any
 /// supported distance.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A member's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,10 +90,10 @@ impl From<peer::StatusResponse> for MemberStatus {
 }
 
 /// The maximum time that a member may take to report its status. The measured network time is added to it.
-const SURVEY_WITHIN: Duration = Duration::from_millis(700);
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The status timeout for a thorough check, in which the member first verifies its entire state.
-const INSPECT_WITHIN: Duration = Duration::from_secs(5);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a membership change did not complete. The variants are distinguished by what the caller should do
 /// next.
@@ -133,25 +133,25 @@ impl Participant {
 
     /// Queries the status of every member. The status is `None` for members that do not respond.
     pub fn survey(&self) -> BoxFuture<'_, Vec<(Member, Option<MemberStatus>)>> {
-        Box::pin(async move { self.look(false).await })
+        Box::pin(async move { self.query_statuses(false).await })
     }
 
     /// Queries the status of every member like [`Self::survey`], but each member first verifies its entire state.
     pub fn inspect(&self) -> BoxFuture<'_, Vec<(Member, Option<MemberStatus>)>> {
-        Box::pin(async move { self.look(true).await })
+        Box::pin(async move { self.query_statuses(true).await })
     }
 
-    async fn look(&self, thorough: bool) -> Vec<(Member, Option<MemberStatus>)> {
-        let within = if thorough { INSPECT_WITHIN } else { SURVEY_WITHIN };
+    async fn query_statuses(&self, thorough: bool) -> Vec<(Member, Option<MemberStatus>)> {
+        let within = if thorough { INSPECT_TIMEOUT } else { SURVEY_TIMEOUT };
         let asked = self.members().into_iter().map(|member| async move {
-            let asked = clocks::ClockQuestion::now();
+            let asked = clocks::ClockProbe::now();
             let answer = if member.id == self.identity().node_id {
-                Some(self.inner.peer_service.status_here(thorough))
+                Some(self.inner.peer_service.local_status(thorough))
             } else {
                 let asked = network::status(self.dial(), member.id, &member.addr, thorough);
                 let within = self.dial().round_trips().timeout(member.id, within);
                 let answer = tokio::time::timeout(within, asked).await.ok();
-                answer.and_then(|answer| self.dial().heed_answer(member.id, answer))
+                answer.and_then(|answer| self.dial().handle_response(member.id, answer))
             };
             let standing = answer.map(|answer| {
                 let clock_ahead_us = asked.ahead_us(answer.wall_us);
@@ -174,7 +174,7 @@ impl Participant {
     }
 
     /// Returns a member's peer address.
-    pub(crate) fn address_of(&self, node: NodeId) -> Option<String> {
+    pub(crate) fn member_address(&self, node: NodeId) -> Option<String> {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         Some(metrics.membership_config.membership().get_node(&node)?.addr.clone())
@@ -249,7 +249,7 @@ impl Participant {
 
     /// Transfers leadership to a voter that is not leaving, if there is one. This is used while an operator drains this
     /// node.
-    pub(crate) async fn step_aside(&self) {
+    pub(crate) async fn step_down(&self) {
         let stays = |&node: &NodeId| self.inner.applier.with_machine(|machine| !machine.is_leaving(node));
         let Some(node) = self.successor().await.filter(stays) else { return };
         match self.transfer_leader(node).await {
@@ -262,11 +262,11 @@ impl Participant {
 
     /// Sends a change to the current leader, and retries if the leader is unknown or has changed.
     async fn change(&self, change: Change) -> Result<u64, ChangeError> {
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let leadership = *self.leadership().borrow();
             let changed = match leadership.leader {
-                _ if leadership.is_leader => self.inner.peer_service.change_here(change.clone()).await,
-                Some(leader) => match self.address_of(leader) {
+                _ if leadership.is_leader => self.inner.peer_service.apply_change(change.clone()).await,
+                Some(leader) => match self.member_address(leader) {
                     Some(addr) => network::change(self.dial(), leader, &addr, change.clone()).await,
                     None => ChangeResult::NotLeader(None),
                 },
@@ -276,7 +276,7 @@ impl Participant {
                 ChangeResult::Done(index) => return Ok(index),
                 ChangeResult::Refused(why) => return Err(ChangeError::Refused(why)),
                 ChangeResult::Unknown(why) => return Err(ChangeError::Indeterminate(why)),
-                ChangeResult::NotLeader(_) => tokio::time::sleep(AGAIN).await,
+                ChangeResult::NotLeader(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
         Err(ChangeError::NoLeader)

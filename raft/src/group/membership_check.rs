@@ -12,17 +12,17 @@ use base::clock;
 
 /// The interval between membership checks. A check does not wait for the previous check, so distance cannot affect the
 /// interval.
-const EVERY: Duration = Duration::from_millis(700);
+const CHECK_INTERVAL: Duration = Duration::from_millis(700);
 
 /// The timeout for one check. A check takes at most three round trips on an open connection, and the remaining time is
 /// a margin for busy machines.
-const WITHIN: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time without confirmation after which a node counts as isolated. It is longer than a failover between nearby
 /// nodes.
-const ALONE_AFTER_US: u64 = 2_200_000;
+const ISOLATED_AFTER_US: u64 = 2_200_000;
 
-/// The number of round trips added to `ALONE_AFTER_US`: the pre-vote, the vote, the first heartbeat, a check, and a
+/// The number of round trips added to `ISOLATED_AFTER_US`: the pre-vote, the vote, the first heartbeat, a check, and a
 /// margin for a second election.
 const FAILOVER_ROUND_TRIPS: u64 = 10;
 
@@ -39,14 +39,14 @@ pub enum Contact {
 
 /// The results of the membership checks.
 #[derive(Debug)]
-pub(super) struct Confirmed {
+pub(super) struct Confirmations {
     at_us: AtomicU64,
     is_removed: AtomicBool,
     /// The round trip to the farthest member.
     round_trip_us: AtomicU64,
 }
 
-impl Confirmed {
+impl Confirmations {
     /// Creates a state that counts as confirmed, which gives a starting node time to reach the other members.
     pub(super) fn new() -> Self {
         Self {
@@ -62,10 +62,10 @@ impl Confirmed {
         }
         let since = clock::boot_us().saturating_sub(self.at_us.load(Ordering::Relaxed));
         let network_us = self.round_trip_us.load(Ordering::Relaxed).saturating_mul(FAILOVER_ROUND_TRIPS);
-        if since.saturating_sub(network_us) > ALONE_AFTER_US { Contact::Alone } else { Contact::Confirmed }
+        if since.saturating_sub(network_us) > ISOLATED_AFTER_US { Contact::Alone } else { Contact::Confirmed }
     }
 
-    fn note(&self, answer: Result<(), Code>) {
+    fn record(&self, answer: Result<(), Code>) {
         match answer {
             Ok(()) => self.at_us.store(clock::boot_us(), Ordering::Relaxed),
             Err(Code::NotFound) => {}
@@ -76,7 +76,7 @@ impl Confirmed {
 }
 
 /// Checks this node's membership periodically until the node leaves the cluster.
-pub(super) async fn ask(group: Participant, reporter: &jobs::Reporter) {
+pub(super) async fn run(group: Participant, reporter: &jobs::Reporter) {
     while !group.has_ended() {
         let farthest = group.members().iter().filter_map(|member| group.round_trip(member.id)).max();
         let farthest_us = u64::try_from(farthest.unwrap_or_default().as_micros()).unwrap_or(u64::MAX);
@@ -84,10 +84,10 @@ pub(super) async fn ask(group: Participant, reporter: &jobs::Reporter) {
         let confirmed_us = group.inner.confirmed.at_us.load(Ordering::Relaxed);
         let asking = group.clone();
         tokio::spawn(async move {
-            let answer = tokio::time::timeout(WITHIN, asked(&asking)).await;
-            asking.inner.confirmed.note(answer.unwrap_or(Err(Code::DeadlineExceeded)));
+            let answer = tokio::time::timeout(CHECK_TIMEOUT, check_once(&asking)).await;
+            asking.inner.confirmed.record(answer.unwrap_or(Err(Code::DeadlineExceeded)));
         });
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         if group.inner.confirmed.at_us.load(Ordering::Relaxed) > confirmed_us {
             reporter.success();
         } else if group.inner.confirmed.contact() != Contact::Confirmed {
@@ -96,12 +96,12 @@ pub(super) async fn ask(group: Participant, reporter: &jobs::Reporter) {
     }
 }
 
-async fn asked(group: &Participant) -> Result<(), Code> {
+async fn check_once(group: &Participant) -> Result<(), Code> {
     let leadership = *group.leadership().borrow();
     if leadership.is_leader {
         return group.inner.peer_service.read_index().await.map(drop).ok_or(Code::Unavailable);
     }
-    let leader = leadership.leader.and_then(|leader| Some((leader, group.address_of(leader)?)));
+    let leader = leadership.leader.and_then(|leader| Some((leader, group.member_address(leader)?)));
     let (leader, address) = leader.ok_or(Code::Unavailable)?;
     network::read_index(group.dial(), leader, &address).await.map(drop).map_err(|status: Status| status.code())
 }

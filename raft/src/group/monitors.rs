@@ -21,13 +21,13 @@ pub(super) async fn start(group: &Participant) {
     // The clocks are compared before the node serves, so that no key is rejected because this node's clock is wrong.
     group.survey().await;
     jobs.supervise(job("peer-certificates"), group.clone(), |group, reporter| {
-        Box::pin(certificates::follow(group.clone(), reporter))
+        Box::pin(certificates::watch(group.clone(), reporter))
     });
     jobs.supervise(job("state-comparison"), group.clone(), |group, reporter| {
         Box::pin(divergence::watch(group.clone(), reporter))
     });
     jobs.supervise(job("majority-check"), group.clone(), |group, reporter| {
-        Box::pin(membership_check::ask(group.clone(), reporter))
+        Box::pin(membership_check::run(group.clone(), reporter))
     });
     jobs.supervise(job("membership-repair").leader_only(), group.clone(), |group, reporter| {
         Box::pin(interrupted_change::finish(group.clone(), reporter))

@@ -10,18 +10,18 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::{Member, Participant, Role};
-use crate::network::{self, Dial, Lane};
+use crate::network::{self, Dialer, Lane};
 use crate::types::NodeId;
 
 /// The interval at which the membership is checked and the estimates are updated. It polls local state.
-const UPDATE_EVERY: Duration = Duration::from_millis(250);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The pause between probes that measure the round trip or reconnect. A probe has no timeout, so distance cannot make
 /// it fail.
-const PROBE_EVERY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pause between probes of the other open connections.
-const CHECK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The round-trip time from which a peer counts as distant. Below this value, waiting for the previous message costs
 /// less than the resulting batching saves.
@@ -109,27 +109,27 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
         }
         group.update_distances(&members);
         reporter.success();
-        tokio::time::sleep(UPDATE_EVERY).await;
+        tokio::time::sleep(UPDATE_INTERVAL).await;
     }
     drop(probes);
     group.dial().retain_channels(|_, _| false);
 }
 
 /// Sends requests on one persistent channel, which reconnects it if necessary.
-async fn probe(dial: Dial, node: NodeId, addr: String, lane: Lane) {
+async fn probe(dial: Dialer, node: NodeId, addr: String, lane: Lane) {
     let mut was_connected = false;
     loop {
         let sent_at = Instant::now();
         let is_connected = network::ping(&dial, node, &addr, lane).await.is_ok();
         match (is_connected, lane) {
-            (false, _) => tokio::time::sleep(PROBE_EVERY).await,
+            (false, _) => tokio::time::sleep(PROBE_INTERVAL).await,
             // This request included the handshakes, so the next one is the first sample.
             (true, Lane::Control) if !was_connected => {}
             (true, Lane::Control) => {
                 dial.round_trips().record(node, sent_at.elapsed());
-                tokio::time::sleep(PROBE_EVERY).await;
+                tokio::time::sleep(PROBE_INTERVAL).await;
             }
-            (true, _) => tokio::time::sleep(CHECK_EVERY).await,
+            (true, _) => tokio::time::sleep(CHECK_INTERVAL).await,
         }
         was_connected = is_connected;
     }

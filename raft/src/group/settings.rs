@@ -87,7 +87,7 @@ impl Settings {
 
     /// Returns whether this node bootstraps the cluster if it does not exist yet. The initial member with the lowest ID
     /// has this job.
-    pub(crate) fn founds(&self) -> bool {
+    pub(crate) fn is_bootstrap_node(&self) -> bool {
         self.members.iter().map(|&(id, _)| id).min() == Some(self.node_id)
     }
 
@@ -141,7 +141,7 @@ impl From<&config::Config> for Settings {
         let cluster = &config.cluster;
         Self {
             peer: peer(config),
-            members: config.first_members(),
+            members: config.initial_members(),
             heartbeat_ms: cluster.heartbeat_ms,
             election_ms: (cluster.election_ms_min, cluster.election_ms_max),
             snapshot_every: cluster.snapshot_entries,
@@ -159,5 +159,5 @@ fn peer(config: &config::Config) -> Option<Peer> {
     }
     // `validate` has already checked the address.
     let listen = config.peer.listen.parse().ok()?;
-    Some(Peer { listen, tls: config.tls_files(), detours: config.detours() })
+    Some(Peer { listen, tls: config.tls_files(), detours: config.address_overrides() })
 }

@@ -15,10 +15,10 @@ use super::{Participant, clocks};
 use base::clock;
 
 /// The interval at which the clocks are read. Local; no network is involved.
-const EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The shortest stall that is reported, which is almost as long as a lease. It is measured on local clocks.
-const NOTABLE: Duration = Duration::from_secs(2);
+const STALL_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// The total time for which this process has stalled, and the most recent stall.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(super) struct Stalls {
 
 impl Participant {
     /// Returns the total duration of all stalls of two seconds or more since this process started.
-    pub fn stalled(&self) -> Duration {
+    pub fn total_stall_time(&self) -> Duration {
         Duration::from_micros(self.inner.stalls.all_us.load(Ordering::Relaxed))
     }
 
@@ -41,13 +41,13 @@ impl Participant {
 }
 
 /// A reading of the timer clock, the boot clock and the wall clock.
-struct Reading {
+struct ClockReading {
     timers: Instant,
     boot_us: u64,
     wall_us: u64,
 }
 
-impl Reading {
+impl ClockReading {
     fn now() -> Self {
         Self { timers: Instant::now(), boot_us: clock::boot_us(), wall_us: clock::wall_us() }
     }
@@ -65,16 +65,16 @@ struct Interval {
 }
 
 impl Interval {
-    fn between(before: &Reading, now: &Reading) -> Self {
+    fn between(before: &ClockReading, now: &ClockReading) -> Self {
         let timers = now.timers.saturating_duration_since(before.timers);
         let boot = Duration::from_micros(now.boot_us.saturating_sub(before.boot_us));
         let set_us = (now.wall_us.cast_signed() - before.wall_us.cast_signed())
             .saturating_sub(now.boot_us.cast_signed() - before.boot_us.cast_signed());
-        let notable = |stall: Duration| if stall >= NOTABLE { stall } else { Duration::ZERO };
+        let notable = |stall: Duration| if stall >= STALL_THRESHOLD { stall } else { Duration::ZERO };
         Self {
             asleep: notable(boot.saturating_sub(timers)),
-            stopped: notable(timers.saturating_sub(EVERY)),
-            set_us: if set_us.unsigned_abs() > clocks::CLOSE_US { set_us } else { 0 },
+            stopped: notable(timers.saturating_sub(POLL_INTERVAL)),
+            set_us: if set_us.unsigned_abs() > clocks::SKEW_MAX_US { set_us } else { 0 },
         }
     }
 
@@ -99,10 +99,10 @@ impl Interval {
 
 /// Reads the clocks periodically until the node leaves the cluster.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
-    let mut before = Reading::now();
+    let mut before = ClockReading::now();
     while !group.has_ended() {
-        tokio::time::sleep(EVERY).await;
-        let now = Reading::now();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let now = ClockReading::now();
         let seen = Interval::between(&before, &now);
         before = now;
         seen.log();
@@ -128,9 +128,9 @@ mod tests {
 
     /// Returns what is detected when the timer, boot and wall clocks advance by the given extra seconds.
     fn seen(timers: u64, boot: u64, wall: i64) -> (u64, u64, i64) {
-        let start = Reading { timers: Instant::now(), boot_us: 7, wall_us: 1 << 50 };
-        let now = Reading {
-            timers: start.timers + EVERY + Duration::from_secs(timers),
+        let start = ClockReading { timers: Instant::now(), boot_us: 7, wall_us: 1 << 50 };
+        let now = ClockReading {
+            timers: start.timers + POLL_INTERVAL + Duration::from_secs(timers),
             boot_us: start.boot_us + 500_000 + boot * 1_000_000,
             wall_us: start.wall_us.saturating_add_signed(500_000 + wall * 1_000_000),
         };

@@ -15,8 +15,8 @@ use crate::apply::Applier;
 use crate::disk;
 use crate::fault::Fault;
 use crate::identity::{self, Identity, NO_CLUSTER};
-use crate::network::{self, Dial, Network};
-use crate::snapshot::{Snapshots, Unusable};
+use crate::network::{self, Dialer, Network};
+use crate::snapshot::{Snapshots, UnusableSnapshot};
 use crate::store::flusher::FsyncStats;
 use crate::store::{OpenError, Store};
 use crate::types::{Node, NodeId, TypeConfig};
@@ -147,7 +147,7 @@ pub(crate) struct DiskState {
 
 /// Loads the certificates and binds the peer listener, if one is configured. Binding early detects a port conflict
 /// before anything else starts.
-pub(crate) async fn peer(
+pub(crate) async fn bind_peer(
     settings: &Settings,
 ) -> Result<(Option<network::Tls>, Option<network::PeerListener>), StartError> {
     let Some(peer) = &settings.peer else { return Ok((None, None)) };
@@ -178,10 +178,12 @@ pub(crate) async fn open(settings: &Settings, fault: &Fault, stats: &Arc<FsyncSt
     });
     let (lock, store, snapshots) = opened.await.map_err(|error| StartError::Consensus(error.to_string()))??;
     let identity = identify(settings, &store).await?;
-    let (purged, _) = store.ends().map_err(|error| StartError::io(store.dir(), error))?;
-    snapshots.settle(purged).map_err(|error| match error {
-        Unusable::Io(reason) => StartError::Damaged { path: settings.data_dir.join("snapshots"), reason },
-        gap @ Unusable::Gap { .. } => StartError::Damaged { path: settings.data_dir.clone(), reason: gap.to_string() },
+    let (purged, _) = store.log_bounds().map_err(|error| StartError::io(store.dir(), error))?;
+    snapshots.recover(purged).map_err(|error| match error {
+        UnusableSnapshot::Io(reason) => StartError::Damaged { path: settings.data_dir.join("snapshots"), reason },
+        gap @ UnusableSnapshot::Gap { .. } => {
+            StartError::Damaged { path: settings.data_dir.clone(), reason: gap.to_string() }
+        }
     })?;
     Ok(DiskState { lock, store, snapshots, identity })
 }
@@ -243,7 +245,7 @@ async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartE
                 }
             };
             // Only the node that bootstraps a cluster generates the cluster ID. The other nodes receive the ID from it.
-            let cluster_id = if settings.founds() { random()? } else { NO_CLUSTER };
+            let cluster_id = if settings.is_bootstrap_node() { random()? } else { NO_CLUSTER };
             let identity = Identity { cluster_id, node_id: settings.node_id, store_uuid };
             identity.write(&path).map_err(|error| StartError::io(&path, error))?;
             Ok(identity)
@@ -261,12 +263,12 @@ pub(crate) fn random() -> Result<[u8; 16], StartError> {
 ///
 /// Election timeouts stay disabled until [`settle`] runs, so that they cannot interfere with the election that this
 /// function triggers.
-pub(crate) async fn consensus(
+pub(crate) async fn start_raft(
     settings: &Settings,
     identity: &Identity,
     store: Store,
     applier: Applier,
-    dial: &Dial,
+    dial: &Dialer,
 ) -> Result<(Raft<TypeConfig, Applier>, StartState), StartError> {
     let fatal = |error: &dyn std::fmt::Display| StartError::Consensus(error.to_string());
     let openraft = settings.to_openraft("tokligence")?;
@@ -286,7 +288,7 @@ pub(crate) async fn consensus(
         let node = Node { addr: addr.clone(), store_uuid: identity.store_uuid };
         raft.initialize(BTreeMap::from([(*id, node)])).await.map_err(|error| fatal(&error))?;
         StartState::Alone
-    } else if settings.founds() {
+    } else if settings.is_bootstrap_node() {
         StartState::Founder
     } else {
         StartState::Member
@@ -299,7 +301,7 @@ pub(crate) async fn consensus(
 ///
 /// A larger cluster is not waited for, because its other members might still be down. The node starts serving as soon
 /// as there is a leader.
-pub(crate) async fn settle(
+pub(crate) async fn enable_elections(
     settings: &Settings,
     raft: &Raft<TypeConfig, Applier>,
     fault: &Fault,
@@ -333,30 +335,30 @@ pub(crate) enum StartState {
 }
 
 /// The pause before unreachable initial members are retried. It starts after the failure, so distance cannot affect it.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Bootstraps a cluster once all initial members are reachable and have adopted the cluster ID.
-pub(crate) async fn found(
+pub(crate) async fn bootstrap(
     raft: Raft<TypeConfig, Applier>,
-    dial: Dial,
+    dial: Dialer,
     members: Vec<(NodeId, String)>,
     fault: Fault,
     closing: Arc<std::sync::atomic::AtomicBool>,
 ) {
     let Some(cluster) = dial.pass.cluster().get() else { return };
-    dial.pass.set_founds(true);
+    dial.pass.set_bootstrapping(true);
     let mut logged = String::new();
     while fault.reason().is_none() && !closing.load(std::sync::atomic::Ordering::Acquire) {
-        match network::gather(&dial, &members, cluster).await {
+        match network::adopt_all(&dial, &members, cluster).await {
             Ok(nodes) => {
-                dial.pass.set_founds(false);
+                dial.pass.set_bootstrapping(false);
                 if let Err(error) = raft.initialize(nodes).await {
                     tracing::error!(%error, "failed to initialize the cluster");
                 }
                 return;
             }
             Err(status) if status.code() == tonic::Code::FailedPrecondition => {
-                fault.end(status.message());
+                fault.raise(status.message());
             }
             Err(status) => {
                 if logged != status.message() {
@@ -366,7 +368,7 @@ pub(crate) async fn found(
                     );
                     status.message().clone_into(&mut logged);
                 }
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -32,13 +32,13 @@ pub(super) fn start(
     closing: Arc<AtomicBool>,
 ) -> watch::Receiver<Leadership> {
     let (sender, receiver) = watch::channel(Leadership::default());
-    jobs.critical("raft-leadership", follow(raft, node, fault, closing, sender));
+    jobs.critical("raft-leadership", track_leadership(raft, node, fault, closing, sender));
     let leadership = receiver.clone();
     jobs.set_leader_check(move || leadership.borrow().is_leader);
     receiver
 }
 
-async fn follow(
+async fn track_leadership(
     raft: Raft<TypeConfig, Applier>,
     node: NodeId,
     fault: Fault,
@@ -64,7 +64,7 @@ async fn follow(
         if let Some(reason) = ended.or_else(|| broke_off.then(|| "Raft stopped unexpectedly".to_owned())) {
             sender.send_replace(Leadership { term: leadership.term, ..Leadership::default() });
             if !closing.load(Ordering::Acquire) {
-                fault.end(reason);
+                fault.raise(reason);
                 // A fault outside of Raft, such as a failed deletion, must also end this node's leadership.
                 let _ = raft.shutdown().await;
             }

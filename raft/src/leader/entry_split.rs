@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use ledger::entry::{Applied, Entry, Op, Outcome};
+use ledger::entry::{ApplyResult, Entry, Op, Outcome};
 use ledger::model::PoolId;
 
 use crate::store::MAX_PAYLOAD_BYTES;
@@ -25,14 +25,14 @@ pub(crate) struct Part {
 ///
 /// A node's report is the only operation that can exceed the limit on its own. Such a report is split into several
 /// operations, and the last of them provides its outcome.
-pub(crate) fn cut(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
+pub(crate) fn split(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
     let mut rest: VecDeque<(usize, Op)> = ops.into_iter().enumerate().collect();
     let mut parts: Vec<Part> = Vec::new();
     let mut bytes = 0;
     while let Some((which, op)) = rest.pop_front() {
-        let length = proto::length_of(&op);
+        let length = proto::encoded_len(&op);
         let op = match op {
-            Op::Contact { who, report } if length > bytes_max => match report.clone().halves() {
+            Op::Contact { who, report } if length > bytes_max => match report.clone().split() {
                 Some((first, second)) => {
                     rest.push_front((which, Op::Contact { who, report: second }));
                     rest.push_front((which, Op::Contact { who, report: first }));
@@ -95,7 +95,7 @@ impl PartOutcomes {
     }
 
     /// Records the outcomes of an applied entry.
-    pub(crate) fn note(&mut self, entry: &Entry, of: &[usize], applied: Applied) {
+    pub(crate) fn record(&mut self, entry: &Entry, of: &[usize], applied: ApplyResult) {
         for ((op, &which), outcome) in entry.ops.iter().zip(of).zip(applied.outcomes) {
             if let (Op::Reserve { pool, .. } | Op::Place { pool, .. }, Outcome::Short) = (op, &outcome) {
                 self.short.insert(*pool);
@@ -112,7 +112,7 @@ impl PartOutcomes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::entry::{End, LeaseId, Report};
+    use ledger::entry::{LeaseId, Report, ReservationEnd};
     use ledger::model::{PoolLimits, Spend};
     use ledger::time::Stamp;
 
@@ -128,11 +128,13 @@ mod tests {
 
     #[test]
     fn every_entry_fits_and_no_operation_is_lost_or_reordered() {
-        let ends = (0..20_000).map(|seq| End { seq, used: Some(Spend::tokens(seq)), requests: 0 }).collect::<Vec<_>>();
+        let ends = (0..20_000)
+            .map(|seq| ReservationEnd { seq, used: Some(Spend::tokens(seq)), requests: 0 })
+            .collect::<Vec<_>>();
         let report = Report { ends: ends.clone(), low: 20_000, ..Report::default() };
         let mut ops: Vec<Op> = (0..2_000).map(|number| set(format!("{number}-{}", "n".repeat(90)))).collect();
         ops.insert(700, Op::Contact { who: LeaseId::default(), report });
-        let parts = cut(ops.clone(), OPS_BYTES_MAX);
+        let parts = split(ops.clone(), OPS_BYTES_MAX);
         let mut told = Vec::new();
         let mut others = Vec::new();
         for part in &parts {
@@ -151,7 +153,7 @@ mod tests {
         }
         assert_eq!(told, ends);
         assert_eq!(others, (0..ops.len()).filter(|which| *which != 700).collect::<Vec<_>>());
-        let bytes: usize = ops.iter().map(proto::length_of).sum();
+        let bytes: usize = ops.iter().map(proto::encoded_len).sum();
         assert!(parts.len() <= bytes / OPS_BYTES_MAX * 3 / 2 + 2, "{} entries for {bytes} bytes", parts.len());
     }
 
@@ -161,11 +163,11 @@ mod tests {
         let like = Entry { proposer_term: 1, stamp: Stamp(5), ops: Vec::new() };
         let mut gathered = PartOutcomes::new(ops.len());
         let mut asked = Vec::new();
-        for part in cut(ops, 1) {
+        for part in split(ops, 1) {
             let (entry, of) = gathered.next(part, &like);
             asked.extend(of.clone());
             let outcomes = of.iter().map(|which| if *which == 0 { Outcome::Short } else { Outcome::Done }).collect();
-            gathered.note(&entry, &of, Applied { outcomes, ..Applied::default() });
+            gathered.record(&entry, &of, ApplyResult { outcomes, ..ApplyResult::default() });
         }
         assert_eq!(asked, [0, 2]);
         assert_eq!(gathered.outcomes(), [Outcome::Short, Outcome::Short, Outcome::Done]);

@@ -13,12 +13,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
-use ledger::entry::{Applied, Entry, LogPos, Reply};
+use ledger::entry::{ApplyResult, Entry, LogPos, Reply};
 use ledger::state::State;
 use tokio::time::Instant;
 
 use super::PendingOps;
-use crate::group::{Group, ProposeError};
+use crate::group::{ConsensusError, Group};
 use crate::replica::Replica;
 
 /// The number of entries per round trip. A message waits at most this fraction of a round trip for the next entry.
@@ -29,26 +29,26 @@ const IN_FLIGHT_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
 
 /// The number of log entries between calls to `settle` on the copy. The copy tracks changed rows for its digest until
 /// it is settled.
-const SETTLE_EVERY: u64 = 64;
+const ENTRIES_PER_SETTLE: u64 = 64;
 
 /// An entry whose proposal has completed.
-pub(super) struct Completed {
-    pub(super) result: Result<Applied, ProposeError>,
+pub(super) struct CompletedEntry {
+    pub(super) result: Result<ApplyResult, ConsensusError>,
     pub(super) asked: Vec<PendingOps>,
     pub(super) replies: Vec<Reply>,
-    predicted: Applied,
+    predicted: ApplyResult,
 }
 
 /// The entries in flight, and the ledger as it will be after them.
 #[derive(Default)]
 pub(super) struct Pipeline {
-    ahead: Option<Ahead>,
-    in_flight: FuturesOrdered<BoxFuture<'static, Completed>>,
+    ahead: Option<SpeculativeState>,
+    in_flight: FuturesOrdered<BoxFuture<'static, CompletedEntry>>,
     /// The earliest time for the next entry.
     next_at: Option<Instant>,
 }
 
-struct Ahead {
+struct SpeculativeState {
     state: State,
     last_index: u64,
 }
@@ -70,7 +70,8 @@ impl Pipeline {
             // Read the index first. If an entry is applied in between, the first prediction then fails instead of being
             // silently wrong.
             let last_index = group.applied_index();
-            self.ahead = Some(Ahead { state: group.with_machine(|replica| replica.state().clone()), last_index });
+            self.ahead =
+                Some(SpeculativeState { state: group.with_machine(|replica| replica.state().clone()), last_index });
         }
     }
 
@@ -92,13 +93,13 @@ impl Pipeline {
         group: &Group<Replica>,
         (entry, payload): (&Entry, Vec<u8>),
         asked: Vec<PendingOps>,
-        finish: impl FnOnce(&State, &Applied) -> Vec<Reply>,
+        finish: impl FnOnce(&State, &ApplyResult) -> Vec<Reply>,
     ) {
         let ahead = self.ahead.as_mut().expect("entries are proposed only while the pipeline is in use");
         ahead.last_index += 1;
         let predicted = ahead.state.apply(LogPos { term: entry.proposer_term, index: ahead.last_index }, entry);
-        if ahead.last_index.is_multiple_of(SETTLE_EVERY) {
-            ahead.state.settle();
+        if ahead.last_index.is_multiple_of(ENTRIES_PER_SETTLE) {
+            ahead.state.cache_digest();
         }
         let replies = finish(&ahead.state, &predicted);
         let spacing = group.commit_round_trip().map_or(Duration::ZERO, |time| time / ENTRIES_PER_ROUND_TRIP);
@@ -106,13 +107,13 @@ impl Pipeline {
         let group = group.clone();
         let proposal = async move {
             let result = group.propose(payload).await.map(|(_, _, applied)| applied);
-            Completed { result, asked, replies, predicted }
+            CompletedEntry { result, asked, replies, predicted }
         };
         self.in_flight.push_back(proposal.boxed());
     }
 
     /// Drives the proposals and returns the oldest when it completes; `None` if there are none. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Completed> {
+    pub(super) async fn next(&mut self) -> Option<CompletedEntry> {
         let mut completed = self.in_flight.next().await?;
         if completed.result.as_ref() != Ok(&completed.predicted) {
             self.stop();

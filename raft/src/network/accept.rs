@@ -29,14 +29,14 @@ use super::tls::{self, Tls};
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The maximum time that a client can take to send its first request.
-const FIRST_CALL_WITHIN: Duration = Duration::from_secs(5);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The listener's pause after a local error, such as too many open files. No network is involved.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The error message from tonic for a request without a body. It means that the client stopped waiting, which happens
 /// on busy machines.
-const BROKEN_OFF: &str = "Missing request message.";
+const MISSING_BODY_MESSAGE: &str = "Missing request message.";
 
 /// The certificate chain that a client presented, starting with its own certificate. It is `None` for plaintext
 /// connections.
@@ -51,11 +51,11 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
             next = listener.accept() => match next {
                 Ok((stream, from)) => {
                     let caller = Caller { from: from.ip().to_canonical(), routes: routes.clone(), pass: pass.clone() };
-                    connections.spawn(caller.connected(stream, tls.clone()));
+                    connections.spawn(caller.handle_connection(stream, tls.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a peer connection");
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             },
             Some(_) = connections.join_next() => {}
@@ -72,28 +72,32 @@ struct Caller {
 }
 
 impl Caller {
-    async fn connected(self, stream: TcpStream, tls: Option<Tls>) {
+    async fn handle_connection(self, stream: TcpStream, tls: Option<Tls>) {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "failed to set TCP_NODELAY");
         }
-        let Some(tls) = tls else { return self.speak(stream, CallerCertificates(None)).await };
-        match tokio::time::timeout(FIRST_CALL_WITHIN, tls.acceptor().accept(stream)).await {
+        let Some(tls) = tls else { return self.serve_http2(stream, CallerCertificates(None)).await };
+        match tokio::time::timeout(FIRST_REQUEST_TIMEOUT, tls.acceptor().accept(stream)).await {
             Ok(Ok(stream)) => {
                 let shown = stream.get_ref().1.peer_certificates().map(Arc::from);
-                self.speak(stream, CallerCertificates(shown)).await;
+                self.serve_http2(stream, CallerCertificates(shown)).await;
             }
             Ok(Err(error)) => {
                 // If there is no TLS rejection reason, the client simply disconnected, as port checks do.
-                if let Some(why) = tls::refusal(&error) {
-                    self.refuse(&why);
+                if let Some(why) = tls::rejection_reason(&error) {
+                    self.reject(&why);
                 }
             }
-            Err(_) => self.refuse(&"the peer did not present a certificate"),
+            Err(_) => self.reject(&"the peer did not present a certificate"),
         }
     }
 
     /// Serves requests until the client disconnects. The client must use HTTP/2 and send its first request in time.
-    async fn speak(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, shown: CallerCertificates) {
+    async fn serve_http2(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        shown: CallerCertificates,
+    ) {
         let has_called = Arc::new(AtomicBool::new(false));
         let caller = self.clone();
         let called = has_called.clone();
@@ -107,17 +111,17 @@ impl Caller {
         tokio::pin!(serving);
         let ended = tokio::select! {
             ended = &mut serving => ended,
-            () = tokio::time::sleep(FIRST_CALL_WITHIN) => {
+            () = tokio::time::sleep(FIRST_REQUEST_TIMEOUT) => {
                 if !has_called.load(Ordering::Relaxed) {
-                    return self.refuse(&"the client is not using the peer protocol");
+                    return self.reject(&"the client is not using the peer protocol");
                 }
                 serving.await
             }
         };
         if let Err(error) = ended
-            && is_nonsense(&error)
+            && is_protocol_error(&error)
         {
-            self.refuse(&root(&error));
+            self.reject(&root_cause(&error));
         }
     }
 
@@ -130,32 +134,32 @@ impl Caller {
         request.extensions_mut().insert(shown);
         let response = self.routes.clone().call(request).await?;
         if let Some(status) = tonic::Status::from_header_map(response.headers())
-            && is_unreadable(status.code())
-            && status.message() != BROKEN_OFF
+            && is_invalid_request(status.code())
+            && status.message() != MISSING_BODY_MESSAGE
         {
-            self.refuse(&status.message());
+            self.reject(&status.message());
         }
         Ok(response)
     }
 
-    fn refuse(&self, why: &dyn std::fmt::Display) {
-        self.pass.note(&format!("{}: {why}", self.from));
+    fn reject(&self, why: &dyn std::fmt::Display) {
+        self.pass.log_rejection(&format!("{}: {why}", self.from));
     }
 }
 
 /// Returns whether a status code means that the request itself was invalid, regardless of its timing or sender.
-pub(super) fn is_unreadable(code: Code) -> bool {
+pub(super) fn is_invalid_request(code: Code) -> bool {
     matches!(code, Code::OutOfRange | Code::InvalidArgument | Code::Internal | Code::Unimplemented)
 }
 
 /// Returns whether a connection ended because of invalid data, as opposed to a disconnect such as a node shutdown.
-fn is_nonsense(error: &hyper::Error) -> bool {
+fn is_protocol_error(error: &hyper::Error) -> bool {
     let broke = |cause: &Cause| cause.is::<std::io::Error>();
     !error.is_timeout() && !error.is_canceled() && !error.is_closed() && !causes(error).any(broke)
 }
 
 /// Returns the message of an error's root cause, which is the part that an operator can act on.
-pub(super) fn root(error: &Cause) -> String {
+pub(super) fn root_cause(error: &Cause) -> String {
     causes(error).last().map_or_else(String::new, ToString::to_string)
 }
 

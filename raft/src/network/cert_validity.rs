@@ -10,9 +10,9 @@ const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
 /// Returns a certificate's expiration time in seconds since the Unix epoch, or `None` if it cannot be parsed.
-pub(super) fn end(certificate: &[u8]) -> Option<u64> {
-    let mut certificate = Der(Der(certificate).within(SEQUENCE)?);
-    let mut body = Der(certificate.within(SEQUENCE)?);
+pub(super) fn expires_at(certificate: &[u8]) -> Option<u64> {
+    let mut certificate = Der(Der(certificate).expect_tag(SEQUENCE)?);
+    let mut body = Der(certificate.expect_tag(SEQUENCE)?);
     if body.0.first() == Some(&VERSION) {
         body.next()?;
     }
@@ -20,13 +20,13 @@ pub(super) fn end(certificate: &[u8]) -> Option<u64> {
     for _ in 0..3 {
         body.next()?;
     }
-    let mut validity = Der(body.within(SEQUENCE)?);
+    let mut validity = Der(body.expect_tag(SEQUENCE)?);
     validity.next()?;
-    moment(validity.next()?)
+    parse_time(validity.next()?)
 }
 
 /// Formats a Unix timestamp as a human-readable UTC date and time, to the minute.
-pub(crate) fn day(seconds: u64) -> String {
+pub(crate) fn format_time(seconds: u64) -> String {
     let at = i64::try_from(seconds).ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
     at.map_or_else(
         || "a date in the far future".to_owned(),
@@ -36,7 +36,7 @@ pub(crate) fn day(seconds: u64) -> String {
 
 /// Parses `YYMMDDHHMMSSZ`, or the variant with a four-digit year, into a Unix timestamp. Times before 1970 are clamped
 /// to zero.
-fn moment((tag, text): (u8, &[u8])) -> Option<u64> {
+fn parse_time((tag, text): (u8, &[u8])) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, rest) = match tag {
         UTC_TIME => {
@@ -80,7 +80,7 @@ impl<'a> Der<'a> {
         Some((tag, value))
     }
 
-    fn within(&mut self, expected: u8) -> Option<&'a [u8]> {
+    fn expect_tag(&mut self, expected: u8) -> Option<&'a [u8]> {
         self.next().filter(|(tag, _)| *tag == expected).map(|(_, value)| value)
     }
 }
@@ -104,7 +104,7 @@ mod tests {
     fn the_expiry_is_parsed_before_and_after_2050() {
         // The first time is encoded with a two-digit year, and the others with a four-digit year.
         for ends in [1_766_233_445, 2_524_608_000, 7_258_118_400] {
-            assert_eq!(end(&made_by_rcgen(ends)), Some(ends.unsigned_abs()));
+            assert_eq!(expires_at(&made_by_rcgen(ends)), Some(ends.unsigned_abs()));
         }
     }
 
@@ -120,7 +120,8 @@ mod tests {
             openssl(&format!("req -x509 -newkey {key} -nodes -days {days} -subj /CN=x -keyout key -out cert"));
             let said = openssl("x509 -in cert -noout -enddate -dateopt iso_8601");
             let certificate = CertificateDer::from_pem_file(dir.path().join("cert")).unwrap();
-            let ends = OffsetDateTime::from_unix_timestamp(end(&certificate).unwrap().try_into().unwrap()).unwrap();
+            let ends =
+                OffsetDateTime::from_unix_timestamp(expires_at(&certificate).unwrap().try_into().unwrap()).unwrap();
             let date = ends.date();
             let time = ends.time();
             let (hour, minute, second) = time.as_hms();
@@ -132,18 +133,18 @@ mod tests {
     fn a_truncated_certificate_has_no_expiry() {
         let whole = made_by_rcgen(1_766_233_445);
         for length in 0..whole.len() {
-            assert_eq!(end(&whole[..length]), None, "{length}");
+            assert_eq!(expires_at(&whole[..length]), None, "{length}");
         }
         for text in
             [&b"261301000000Z"[..], b"2612200000Z", b"26122000000aZ", b"", b"261220000000", "é61220000000Z".as_bytes()]
         {
-            assert_eq!(moment((UTC_TIME, text)), None, "{text:?}");
+            assert_eq!(parse_time((UTC_TIME, text)), None, "{text:?}");
         }
     }
 
     #[test]
     fn a_timestamp_is_formatted_to_the_minute() {
-        assert_eq!(day(1_766_233_445), "2025-12-20 at 12:24 UTC");
-        assert_eq!(day(u64::MAX), "a date in the far future");
+        assert_eq!(format_time(1_766_233_445), "2025-12-20 at 12:24 UTC");
+        assert_eq!(format_time(u64::MAX), "a date in the far future");
     }
 }

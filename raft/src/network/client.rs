@@ -17,18 +17,18 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::commit_updates::coalesce_commit_updates;
-use super::dialer::{Dial, Lane};
+use super::dialer::{Dialer, Lane};
 use super::{CHUNK_BYTES, MESSAGE_BYTES_MAX, wire};
 use crate::types::{Node, NodeId, Snapshot, TypeConfig, Vote};
 
 /// The pause before an unreachable member is retried. It starts after the failure, so distance cannot affect it.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The minimum time for a member to process a request. The measured network time is added to it.
-const CALL_WITHIN: Duration = Duration::from_millis(300);
+const RPC_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The timeout for a snapshot transfer.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 type BoxStream<'a, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 'a>>;
@@ -36,16 +36,16 @@ type BoxStream<'a, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 'a>>;
 /// The factory that creates RPC clients for members.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
-    dial: Dial,
+    dial: Dialer,
 }
 
 impl Network {
-    pub(crate) fn new(dial: Dial) -> Self {
+    pub(crate) fn new(dial: Dialer) -> Self {
         Self { dial }
     }
 
     fn client(&self, target: NodeId, node: &Node, is_for_heartbeats: bool) -> Client {
-        self.dial.note_address(target, &node.addr);
+        self.dial.record_address(target, &node.addr);
         Client { target, addr: node.addr.clone(), store: node.store_uuid, dial: self.dial.clone(), is_for_heartbeats }
     }
 }
@@ -62,45 +62,45 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// A client to one member. openraft creates new clients for every election, so the connections belong to [`Dial`].
+/// A client to one member. openraft creates new clients for every election, so the connections belong to [`Dialer`].
 #[derive(Debug)]
 pub(crate) struct Client {
     target: NodeId,
     addr: String,
     store: [u8; 16],
-    dial: Dial,
+    dial: Dialer,
     is_for_heartbeats: bool,
 }
 
 impl Client {
     /// Returns a client on a persistent connection, or on a new connection if there is no `lane`.
     fn raft(&mut self, lane: Option<Lane>) -> Result<RaftClient<Channel>, Status> {
-        if let Some(addr) = self.dial.moved(self.target, &self.addr) {
+        if let Some(addr) = self.dial.changed_address(self.target, &self.addr) {
             self.addr = addr;
         }
         let client = RaftClient::new(match lane {
             Some(lane) => self.dial.persistent(self.target, &self.addr, lane)?,
-            None => self.dial.lazily(self.target, &self.addr)?,
+            None => self.dial.connect_lazy(self.target, &self.addr)?,
         });
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn timeout(&self, option: &RPCOption) -> Duration {
-        self.dial.round_trips().timeout(self.target, option.soft_ttl().max(CALL_WITHIN))
+        self.dial.round_trips().timeout(self.target, option.soft_ttl().max(RPC_TIMEOUT))
     }
 
     fn sign<T>(&self, message: T) -> Request<T> {
         self.dial.pass.sign(Request::new(message), self.target, Some(self.store))
     }
 
-    async fn within<T>(
+    async fn with_timeout<T>(
         &self,
         within: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
         let answer = tokio::time::timeout(within, call).await;
         let answer = answer.map_err(|_| Status::deadline_exceeded(format!("node {} did not respond", self.target)))?;
-        answer.map(tonic::Response::into_inner).inspect_err(|refusal| self.dial.pass.heed(refusal))
+        answer.map(tonic::Response::into_inner).inspect_err(|refusal| self.dial.pass.handle_rejection(refusal))
     }
 
     async fn stream<S>(
@@ -112,9 +112,9 @@ impl Client {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let mut raft = self.raft(Some(Lane::Log))?;
-        let entries = coalesce_commit_updates(input).map(|request| wire::append_to(&request));
-        let answers = self.within(self.timeout(option), raft.append(self.sign(entries))).await?;
-        let answers = answers.map(|answer| answer.and_then(wire::appended_from).map_err(unreachable));
+        let entries = coalesce_commit_updates(input).map(|request| wire::encode_append(&request));
+        let answers = self.with_timeout(self.timeout(option), raft.append(self.sign(entries))).await?;
+        let answers = answers.map(|answer| answer.and_then(wire::decode_append_response).map_err(unreachable));
         Ok(Box::pin(answers))
     }
 }
@@ -128,8 +128,11 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut raft = self.raft(Some(Lane::Control)).map_err(unreachable)?;
-        let call = raft.heartbeat(self.sign(wire::append_to(&rpc)));
-        self.within(self.timeout(&option), call).await.and_then(wire::beaten_from).map_err(unreachable)
+        let call = raft.heartbeat(self.sign(wire::encode_append(&rpc)));
+        self.with_timeout(self.timeout(&option), call)
+            .await
+            .and_then(wire::decode_heartbeat_response)
+            .map_err(unreachable)
     }
 
     fn stream_append<'s, S>(
@@ -152,7 +155,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 Err(status) => {
                     // openraft backs off only in response to a request for entries, which an unreachable member never
                     // makes. Pause here instead.
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                     Err(unreachable(status))
                 }
             }
@@ -165,8 +168,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut raft = self.raft(Some(Lane::Control)).map_err(unreachable)?;
-        let call = raft.vote(self.sign(wire::ask_vote_to(&rpc)));
-        self.within(self.timeout(&option), call).await.and_then(wire::voted_from).map_err(unreachable)
+        let call = raft.vote(self.sign(wire::encode_vote_request(&rpc)));
+        self.with_timeout(self.timeout(&option), call).await.and_then(wire::decode_vote_response).map_err(unreachable)
     }
 
     async fn pre_vote(
@@ -176,8 +179,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut raft = self.raft(Some(Lane::Control)).map_err(unreachable)?;
         self.dial.pre_votes.record(&rpc);
-        let call = raft.pre_vote(self.sign(wire::ask_vote_to(&rpc)));
-        self.within(self.timeout(&option), call).await.and_then(wire::voted_from).map_err(unreachable)
+        let call = raft.pre_vote(self.sign(wire::encode_vote_request(&rpc)));
+        self.with_timeout(self.timeout(&option), call).await.and_then(wire::decode_vote_response).map_err(unreachable)
     }
 
     async fn full_snapshot(
@@ -188,20 +191,20 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         use peer::snapshot_chunk::Part;
-        let mut raft = self.raft(None).map_err(|status| StreamingError::Unreachable(gone(&status)))?;
-        let head = wire::head_to(&vote, &snapshot.meta, snapshot.snapshot.len());
+        let mut raft = self.raft(None).map_err(|status| StreamingError::Unreachable(to_unreachable(&status)))?;
+        let head = wire::encode_snapshot_head(&vote, &snapshot.meta, snapshot.snapshot.len());
         let body = snapshot.snapshot;
         let chunks = (0..body.len()).step_by(CHUNK_BYTES);
         let parts: Vec<_> = chunks.map(|at| body[at..body.len().min(at + CHUNK_BYTES)].to_vec()).collect();
         let parts = std::iter::once(Part::Head(head)).chain(parts.into_iter().map(Part::Body));
         let parts = stream::iter(parts.map(|part| peer::SnapshotChunk { part: Some(part) }));
-        let sent = self.within(SNAPSHOT_WITHIN, raft.snapshot(self.sign(parts)));
+        let sent = self.with_timeout(SNAPSHOT_TIMEOUT, raft.snapshot(self.sign(parts)));
         let answer = tokio::select! {
             answer = sent => answer,
             closed = cancel => return Err(closed.into()),
         };
-        let vote = answer.and_then(|answer| wire::vote_from(answer.vote));
-        vote.map(SnapshotResponse::new).map_err(|status| StreamingError::Unreachable(gone(&status)))
+        let vote = answer.and_then(|answer| wire::decode_vote(answer.vote));
+        vote.map(SnapshotResponse::new).map_err(|status| StreamingError::Unreachable(to_unreachable(&status)))
     }
 
     async fn transfer_leader(
@@ -210,19 +213,22 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut raft = self.raft(Some(Lane::Control)).map_err(unreachable)?;
-        let call = raft.transfer(self.sign(wire::transfer_to(&request)));
-        self.within(self.timeout(&option), call).await.and_then(wire::transferred_from).map_err(unreachable)
+        let call = raft.transfer(self.sign(wire::encode_transfer(&request)));
+        self.with_timeout(self.timeout(&option), call)
+            .await
+            .and_then(wire::decode_transfer_response)
+            .map_err(unreachable)
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(AGAIN)))
+        Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
 }
 
-fn gone(status: &Status) -> Unreachable<TypeConfig> {
+fn to_unreachable(status: &Status) -> Unreachable<TypeConfig> {
     Unreachable::from_string(format!("{}: {}", status.code(), status.message()))
 }
 
 fn unreachable(status: Status) -> RPCError<TypeConfig> {
-    RPCError::Unreachable(gone(&status))
+    RPCError::Unreachable(to_unreachable(&status))
 }

@@ -15,7 +15,7 @@ use crate::types::{Entry, TypeConfig};
 
 /// The maximum time that a commit update waits for the next entries. This is a local batching delay, which adds the
 /// same lag to a member's ledger at any distance.
-const WITHIN: Duration = Duration::from_millis(20);
+const COALESCE_DELAY: Duration = Duration::from_millis(20);
 
 /// The size from which entries take longer to apply than their commit update takes to arrive.
 const LARGE_BYTES: usize = 16 * 1024;
@@ -26,7 +26,7 @@ pub(super) fn coalesce_commit_updates(
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
     stream::unfold((messages.fuse(), false), |(mut messages, after_large)| async move {
         let mut message = messages.next().await?;
-        let until = Instant::now() + WITHIN;
+        let until = Instant::now() + COALESCE_DELAY;
         while message.entries.is_empty() && !after_large {
             let Ok(Some(next)) = timeout_at(until, messages.next()).await else { break };
             message = next;
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(next().await, Some((1, Some(log_id(0)))));
         assert_eq!(next().await, Some((1, Some(log_id(1)))), "nothing but the commit was told before the entries");
         assert_eq!(next().await, Some((0, Some(log_id(2)))));
-        assert!(start.elapsed() >= WITHIN);
+        assert!(start.elapsed() >= COALESCE_DELAY);
         sender.send(message(2, 2, 2)).expect("the stream is read");
         drop(sender);
         assert_eq!(next().await, Some((0, Some(log_id(2)))), "the last word is told, though nothing follows");

@@ -19,7 +19,7 @@ use crate::types::NodeId;
 
 /// The base connect timeout, to which four measured round trips are added. It is short so that a node reconnects soon
 /// after a partition ends.
-const CONNECT_WITHIN: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The round-trip time that is assumed for a member without a current measurement, which needs a connection first.
 const UNMEASURED_ROUND_TRIP: Duration = Duration::from_millis(250);
@@ -31,7 +31,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 type Connection = TokioIo<Box<dyn Transport>>;
 type ConnectError = Box<dyn Error + Send + Sync>;
-type Connecting = BoxFuture<'static, Result<Connection, ConnectError>>;
+type ConnectFuture = BoxFuture<'static, Result<Connection, ConnectError>>;
 
 /// The factory for connections to members. Clones share their state.
 #[derive(Clone, Debug)]
@@ -54,16 +54,16 @@ impl Connector {
     pub(super) fn service(
         &self,
         to: NodeId,
-    ) -> impl Service<Uri, Response = Connection, Error = ConnectError, Future = Connecting> + Send + use<> {
+    ) -> impl Service<Uri, Response = Connection, Error = ConnectError, Future = ConnectFuture> + Send + use<> {
         let connector = self.clone();
-        service_fn(move |uri: Uri| -> Connecting {
+        service_fn(move |uri: Uri| -> ConnectFuture {
             let attempt = tokio::spawn(connector.clone().connect(to, uri));
             Box::pin(async move { attempt.await? })
         })
     }
 
     async fn connect(self, to: NodeId, uri: Uri) -> Result<Connection, ConnectError> {
-        let timeout = CONNECT_WITHIN + 4 * self.round_trips.current(to).unwrap_or(UNMEASURED_ROUND_TRIP);
+        let timeout = CONNECT_TIMEOUT + 4 * self.round_trips.current(to).unwrap_or(UNMEASURED_ROUND_TRIP);
         let transport = tokio::time::timeout(timeout, self.handshake(to, uri, timeout)).await;
         let transport = transport.map_err(|_| format!("connecting timed out after {} ms", timeout.as_millis()))?;
         Ok(TokioIo::new(transport?))
@@ -78,15 +78,15 @@ impl Connector {
         http.set_connect_timeout(Some(timeout));
         let stream = http.oneshot(uri).await;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream?.into_inner())) };
-        let stream = stream.inspect_err(|_| self.note_refusal(to, None))?.into_inner();
+        let stream = stream.inspect_err(|_| self.record_rejection(to, None))?.into_inner();
         match tls.connect(to, stream).await {
             Ok(stream) => {
-                self.note_refusal(to, None);
+                self.record_rejection(to, None);
                 Ok(Box::new(stream))
             }
-            Err(error) => match tls::refusal(&error) {
+            Err(error) => match tls::rejection_reason(&error) {
                 Some(why) => {
-                    self.note_refusal(to, Some(&why));
+                    self.record_rejection(to, Some(&why));
                     Err(why.into())
                 }
                 None => Err(error.into()),
@@ -95,12 +95,12 @@ impl Connector {
     }
 
     /// Returns the reason why a member rejects this node or certificate verification fails.
-    pub(super) fn refusal(&self, node: NodeId) -> Option<String> {
+    pub(super) fn rejection(&self, node: NodeId) -> Option<String> {
         self.refusals.lock().get(&node).cloned()
     }
 
     /// Records a rejection, and logs it when it starts or its reason changes.
-    pub(super) fn note_refusal(&self, node: NodeId, why: Option<&str>) {
+    pub(super) fn record_rejection(&self, node: NodeId, why: Option<&str>) {
         let mut refusals = self.refusals.lock();
         let before = match why {
             Some(why) => refusals.insert(node, why.to_owned()),

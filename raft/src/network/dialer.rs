@@ -46,7 +46,7 @@ type Channels = BTreeMap<(NodeId, String, Lane), Channel>;
 
 /// The provider of channels to members. Clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct Dial {
+pub(crate) struct Dialer {
     pub(crate) pass: PeerCredentials,
     pub(super) pre_votes: PreVotes,
     connector: Connector,
@@ -56,7 +56,7 @@ pub(crate) struct Dial {
     channels: Arc<Mutex<Channels>>,
 }
 
-impl Dial {
+impl Dialer {
     pub(crate) fn new(pass: PeerCredentials, tls: Option<Tls>, detours: BTreeMap<NodeId, String>) -> Self {
         Self {
             pass,
@@ -69,12 +69,12 @@ impl Dial {
     }
 
     /// Records a member's current address.
-    pub(crate) fn note_address(&self, node: NodeId, addr: &str) {
+    pub(crate) fn record_address(&self, node: NodeId, addr: &str) {
         self.addresses.lock().insert(node, addr.to_owned());
     }
 
     /// Returns a member's current address if it differs from `addr`.
-    pub(crate) fn moved(&self, node: NodeId, addr: &str) -> Option<String> {
+    pub(crate) fn changed_address(&self, node: NodeId, addr: &str) -> Option<String> {
         let addresses = self.addresses.lock();
         addresses.get(&node).filter(|now| *now != addr).cloned()
     }
@@ -87,7 +87,7 @@ impl Dial {
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
-        let channel = self.lazily(to, addr)?;
+        let channel = self.connect_lazy(to, addr)?;
         channels.insert(key, channel.clone());
         Ok(channel)
     }
@@ -98,14 +98,14 @@ impl Dial {
     }
 
     /// Returns a new channel that connects when it is first used.
-    pub(crate) fn lazily(&self, to: NodeId, addr: &str) -> Result<Channel, Status> {
+    pub(crate) fn connect_lazy(&self, to: NodeId, addr: &str) -> Result<Channel, Status> {
         Ok(self.endpoint(to, addr)?.connect_with_connector_lazy(self.connector.service(to)))
     }
 
     /// Opens a new connection, which also verifies that both sides still accept each other's certificates.
-    pub(crate) async fn now(&self, to: NodeId, addr: &str) -> Result<Channel, Status> {
+    pub(crate) async fn connect(&self, to: NodeId, addr: &str) -> Result<Channel, Status> {
         let connected = self.endpoint(to, addr)?.connect_with_connector(self.connector.service(to)).await;
-        connected.map_err(|error| Status::unavailable(super::accept::root(&error)))
+        connected.map_err(|error| Status::unavailable(super::accept::root_cause(&error)))
     }
 
     /// Returns the measured round-trip times to members.
@@ -120,27 +120,27 @@ impl Dial {
 
     /// Returns the earlier of the expiration times of this node's certificate and its CA certificate, in seconds since
     /// the Unix epoch.
-    pub(crate) fn certificate_ends(&self) -> Option<u64> {
-        self.tls()?.endings().iter().map(|ending| ending.ends).min()
+    pub(crate) fn certificate_expiry(&self) -> Option<u64> {
+        self.tls()?.expiries().iter().map(|ending| ending.ends).min()
     }
 
     /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
     /// certificate error.
-    pub(crate) fn refusal(&self, node: NodeId) -> Option<String> {
-        self.connector.refusal(node)
+    pub(crate) fn rejection(&self, node: NodeId) -> Option<String> {
+        self.connector.rejection(node)
     }
 
     /// Returns a member's successful response, if any. Records a rejection, e.g. for a different protocol version, and
     /// clears it after a success.
-    pub(crate) fn heed_answer<T>(&self, node: NodeId, answer: Result<T, Status>) -> Option<T> {
+    pub(crate) fn handle_response<T>(&self, node: NodeId, answer: Result<T, Status>) -> Option<T> {
         match answer {
             Ok(answer) => {
-                self.connector.note_refusal(node, None);
+                self.connector.record_rejection(node, None);
                 Some(answer)
             }
             Err(refusal) => {
                 if refusal.code() == Code::FailedPrecondition {
-                    self.connector.note_refusal(node, Some(refusal.message()));
+                    self.connector.record_rejection(node, Some(refusal.message()));
                 }
                 None
             }

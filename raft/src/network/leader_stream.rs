@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use ledger::entry::{Contact, Op, Outcome, Reply};
+use ledger::entry::{NodeMessage, Op, Outcome, Reply};
 use parking_lot::Mutex;
 use proto::peer;
 use proto::peer::ledger_client::LedgerClient;
@@ -19,23 +19,23 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MESSAGE_BYTES_MAX;
-use super::dialer::{Dial, Lane, was_not_sent};
+use super::dialer::{Dialer, Lane, was_not_sent};
 use super::server::PeerService;
 use crate::group::Leadership;
-use crate::leader::{OnReply, Unproposed};
+use crate::leader::{OnReply, ProposeError};
 use crate::types::NodeId;
 
 /// The maximum number of messages queued for a slow connection. Further messages are dropped.
 const WAITING_MAX: usize = 256;
 
 /// The pause before a broken stream is reopened. It starts after the failure, so distance cannot affect it.
-const AGAIN: Duration = Duration::from_millis(50);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
 /// The maximum time that the leader may take to accept the stream. The measured network time is added to it.
-const OPEN_WITHIN: Duration = Duration::from_secs(1);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for a proposal that is forwarded to the leader.
-const PROPOSE_WITHIN: Duration = Duration::from_secs(10);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The leader's reply channel to each node.
 #[derive(Clone, Debug, Default)]
@@ -73,32 +73,32 @@ impl LeaderConnection {
     /// Starts a task that maintains a connection to the leader whenever another node is the leader.
     pub(crate) fn start(
         jobs: &jobs::Jobs,
-        dial: Dial,
+        dial: Dialer,
         find: FindMember,
         leadership: watch::Receiver<Leadership>,
         on_reply: Arc<OnReply>,
     ) -> Self {
         let connection = Self::default();
-        jobs.critical("leader-connection", connection.clone().keep(dial, find, leadership, on_reply));
+        jobs.critical("leader-connection", connection.clone().maintain(dial, find, leadership, on_reply));
         connection
     }
 
     /// Returns a receiver that is notified whenever the route to the leader changes. Earlier messages might have been
     /// lost.
-    pub(crate) fn renewed(&self) -> watch::Receiver<()> {
+    pub(crate) fn watch_reconnects(&self) -> watch::Receiver<()> {
         self.renewed.subscribe()
     }
 
     /// Sends a contact to the leader. The contact is dropped if there is no connection.
-    pub(crate) fn send(&self, contact: &Contact) {
+    pub(crate) fn send(&self, contact: &NodeMessage) {
         if let Some(outgoing) = &*self.outgoing.lock() {
             let _ = outgoing.try_send(contact.into());
         }
     }
 
-    async fn keep(
+    async fn maintain(
         self,
-        dial: Dial,
+        dial: Dialer,
         find: FindMember,
         mut leadership: watch::Receiver<Leadership>,
         on_reply: Arc<OnReply>,
@@ -111,7 +111,7 @@ impl LeaderConnection {
             let leader = leader.filter(|&leader| leader != dial.pass.node());
             let talked = async {
                 match leader {
-                    Some(leader) => self.talk(&dial, leader, &find, &on_reply).await,
+                    Some(leader) => self.run_stream(&dial, leader, &find, &on_reply).await,
                     None => std::future::pending().await,
                 }
             };
@@ -122,15 +122,15 @@ impl LeaderConnection {
             *self.outgoing.lock() = None;
             if let Some(status) = broke {
                 tracing::debug!(%status, leader, "lost the connection to the leader");
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RECONNECT_DELAY).await;
             }
         }
     }
 
     /// Streams contacts to the leader and receives its replies until the connection breaks.
-    async fn talk(
+    async fn run_stream(
         &self,
-        dial: &Dial,
+        dial: &Dialer,
         leader: NodeId,
         find: &FindMember,
         on_reply: &OnReply,
@@ -141,7 +141,7 @@ impl LeaderConnection {
         let client = LedgerClient::new(dial.persistent(leader, &address, Lane::Ledger)?);
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let request = dial.pass.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);
-        let opened = tokio::time::timeout(dial.round_trips().timeout(leader, OPEN_WITHIN), client.talk(request)).await;
+        let opened = tokio::time::timeout(dial.round_trips().timeout(leader, OPEN_TIMEOUT), client.talk(request)).await;
         let mut replies = opened.map_err(|_| Status::deadline_exceeded("the leader did not respond"))??.into_inner();
         self.renewed.send_replace(());
         while let Some(reply) = replies.message().await? {
@@ -153,30 +153,30 @@ impl LeaderConnection {
 
 /// Forwards operations to the leader to be proposed, and returns their log index and outcomes.
 pub(crate) async fn propose(
-    dial: &Dial,
+    dial: &Dialer,
     leader: NodeId,
     address: &str,
     ops: Vec<Op>,
-) -> Result<(u64, Vec<Outcome>), Unproposed> {
-    let nobody = |_| Unproposed::NotLeader { leader: None };
+) -> Result<(u64, Vec<Outcome>), ProposeError> {
+    let nobody = |_| ProposeError::NotLeader { leader: None };
     let mut client = LedgerClient::new(dial.persistent(leader, address, Lane::Ledger).map_err(nobody)?);
     let entry = ledger::entry::Entry { proposer_term: 0, stamp: ledger::time::Stamp(0), ops };
     let proposal = peer::Proposal { entry: proto::encode(&entry) };
     let request = dial.pass.sign(Request::new(proposal), leader, None);
-    let answer = tokio::time::timeout(PROPOSE_WITHIN, client.propose(request)).await;
-    let answer = match answer.map_err(|_| Unproposed::Indeterminate)? {
+    let answer = tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await;
+    let answer = match answer.map_err(|_| ProposeError::Indeterminate)? {
         Ok(answer) => answer.into_inner(),
         Err(status) if status.code() == tonic::Code::FailedPrecondition || was_not_sent(&status) => {
-            return Err(Unproposed::NotLeader { leader: None });
+            return Err(ProposeError::NotLeader { leader: None });
         }
-        Err(_) => return Err(Unproposed::Indeterminate),
+        Err(_) => return Err(ProposeError::Indeterminate),
     };
     let outcomes = answer.outcomes.into_iter().map(TryInto::try_into).collect::<Result<_, _>>();
-    Ok((answer.index, outcomes.map_err(|_| Unproposed::Indeterminate)?))
+    Ok((answer.index, outcomes.map_err(|_| ProposeError::Indeterminate)?))
 }
 
 /// Requests the read index from the leader. A ledger copy must have applied this index to serve a linearizable read.
-pub(crate) async fn read_index(dial: &Dial, leader: NodeId, address: &str) -> Result<u64, Status> {
+pub(crate) async fn read_index(dial: &Dialer, leader: NodeId, address: &str) -> Result<u64, Status> {
     let mut client = LedgerClient::new(dial.persistent(leader, address, Lane::Ledger)?);
     let request = dial.pass.sign(Request::new(peer::ReadIndexRequest {}), leader, None);
     Ok(client.read_index(request).await?.into_inner().index)
@@ -190,14 +190,14 @@ impl peer::ledger_server::Ledger for PeerService {
 
     async fn talk(&self, request: Request<Streaming<peer::Contact>>) -> Result<Response<Replies>, Status> {
         let from = self.pass.check(&request)?;
-        let leader_inbox = self.leader_inbox.get().filter(|leader_inbox| leader_inbox.leads());
+        let leader_inbox = self.leader_inbox.get().filter(|leader_inbox| leader_inbox.is_leader());
         let leader_inbox = leader_inbox.ok_or_else(|| Status::unavailable("this node is not the leader"))?.clone();
         let replies = leader_inbox.routes().open(from);
         let mut contacts = request.into_inner();
         let pass = self.pass.clone();
         tokio::spawn(async move {
             while let Ok(Some(contact)) = contacts.message().await {
-                let why = match Contact::try_from(contact) {
+                let why = match NodeMessage::try_from(contact) {
                     Ok(contact) if contact.who.node.0 == from => {
                         leader_inbox.contact(contact);
                         continue;
@@ -205,7 +205,7 @@ impl peer::ledger_server::Ledger for PeerService {
                     Ok(contact) => format!("node {from} sent a message on behalf of node {}", contact.who.node.0),
                     Err(error) => format!("node {from}: {error}"),
                 };
-                return pass.note(&why);
+                return pass.log_rejection(&why);
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(replies).map(Ok))))
@@ -222,7 +222,7 @@ impl peer::ledger_server::Ledger for PeerService {
                 let outcomes = outcomes.iter().map(Into::into).collect();
                 Ok(Response::new(peer::Outcomes { index, outcomes }))
             }
-            Err(error @ Unproposed::NotLeader { .. }) => Err(Status::failed_precondition(error.to_string())),
+            Err(error @ ProposeError::NotLeader { .. }) => Err(Status::failed_precondition(error.to_string())),
             Err(error) => Err(Status::unknown(error.to_string())),
         }
     }

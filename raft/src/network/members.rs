@@ -11,22 +11,27 @@ use proto::peer::change_request::Change;
 use proto::peer::members_client::MembersClient;
 use tonic::{Request, Response, Status};
 
-use super::dialer::{Dial, Lane};
+use super::dialer::{Dialer, Lane};
 use super::peer_credentials::PeerCredentials;
-use super::quorum_check::Voters;
+use super::quorum_check::VoterChange;
 use super::server::PeerService;
 use crate::identity;
 use crate::state_machine::Machine;
 use crate::types::{Node, NodeId, TypeConfig};
 
 /// The timeout for one step of a membership change.
-const CHANGE_WITHIN: Duration = Duration::from_secs(20);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Requests that a node adopt the cluster ID. Returns the node's store UUID and the feature level of its build.
-pub(crate) async fn adopt(dial: &Dial, node: NodeId, addr: &str, cluster: [u8; 16]) -> Result<([u8; 16], u32), Status> {
-    let mut client = MembersClient::new(dial.now(node, addr).await?);
+pub(crate) async fn adopt(
+    dial: &Dialer,
+    node: NodeId,
+    addr: &str,
+    cluster: [u8; 16],
+) -> Result<([u8; 16], u32), Status> {
+    let mut client = MembersClient::new(dial.connect(node, addr).await?);
     let request = peer::AdoptRequest { cluster_id: cluster.to_vec(), node_id: node };
-    let request = dial.pass.with_replaced(dial.pass.sign(Request::new(request), node, None));
+    let request = dial.pass.add_replaced_header(dial.pass.sign(Request::new(request), node, None));
     let answer = client.adopt(request).await?.into_inner();
     let store_uuid =
         answer.store_uuid.try_into().map_err(|_| Status::internal("the store UUID must be 16 bytes long"))?;
@@ -34,7 +39,7 @@ pub(crate) async fn adopt(dial: &Dial, node: NodeId, addr: &str, cluster: [u8; 1
 }
 
 /// Sends a small request on a persistent channel. It is a status request because every release serves that.
-pub(crate) async fn ping(dial: &Dial, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
+pub(crate) async fn ping(dial: &Dialer, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
     let mut client = MembersClient::new(dial.persistent(node, addr, lane)?);
     let request = dial.pass.sign(Request::new(peer::StatusRequest { thorough: false }), node, None);
     client.status(request).await.map(drop)
@@ -42,21 +47,21 @@ pub(crate) async fn ping(dial: &Dial, node: NodeId, addr: &str, lane: Lane) -> R
 
 /// Requests a member's status on a new connection, so that a certificate that is no longer accepted is noticed.
 pub(crate) async fn status(
-    dial: &Dial,
+    dial: &Dialer,
     node: NodeId,
     addr: &str,
     thorough: bool,
 ) -> Result<peer::StatusResponse, Status> {
-    let mut client = MembersClient::new(dial.now(node, addr).await?);
+    let mut client = MembersClient::new(dial.connect(node, addr).await?);
     let request = dial.pass.sign(Request::new(peer::StatusRequest { thorough }), node, None);
     Ok(client.status(request).await?.into_inner())
 }
 
 impl PeerService {
     /// Returns this node's status. If `thorough` is true, the entire state is verified first.
-    pub(crate) fn status_here(&self, thorough: bool) -> peer::StatusResponse {
+    pub(crate) fn local_status(&self, thorough: bool) -> peer::StatusResponse {
         let ((digest_at, digest), marks, form, damaged) = self.applier.with_machine(|machine| {
-            (machine.digest(), machine.marks(), machine.form(), thorough && !machine.is_intact())
+            (machine.digest(), machine.recent_digests(), machine.digest_format(), thorough && !machine.is_intact())
         });
         let mark = |(index, digest): (u64, u128)| peer::Mark { index, digest: digest.to_le_bytes().to_vec() };
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -74,7 +79,7 @@ impl PeerService {
             form,
             damaged,
             wall_us: base::clock::wall_us(),
-            certificate_ends: self.dial.certificate_ends().unwrap_or(0),
+            certificate_ends: self.dial.certificate_expiry().unwrap_or(0),
             process: self.pass.process().to_vec(),
         }
     }
@@ -94,14 +99,14 @@ pub(crate) enum ChangeResult {
 }
 
 /// Sends a membership change request to the leader.
-pub(crate) async fn change(dial: &Dial, leader: NodeId, addr: &str, change: Change) -> ChangeResult {
-    let channel = match dial.now(leader, addr).await {
+pub(crate) async fn change(dial: &Dialer, leader: NodeId, addr: &str, change: Change) -> ChangeResult {
+    let channel = match dial.connect(leader, addr).await {
         Ok(channel) => channel,
         Err(_) => return ChangeResult::NotLeader(None),
     };
     let request = peer::ChangeRequest { change: Some(change) };
     let request = dial.pass.sign(Request::new(request), leader, None);
-    match tokio::time::timeout(CHANGE_WITHIN, MembersClient::new(channel).change(request)).await {
+    match tokio::time::timeout(CHANGE_TIMEOUT, MembersClient::new(channel).change(request)).await {
         Ok(Ok(answer)) => ChangeResult::Done(answer.into_inner().index),
         Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => ChangeResult::NotLeader(None),
         Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
@@ -114,8 +119,8 @@ pub(crate) async fn change(dial: &Dial, leader: NodeId, addr: &str, change: Chan
 
 impl PeerService {
     /// Performs a membership change on this node, which must be the leader.
-    pub(crate) async fn change_here(&self, change: Change) -> ChangeResult {
-        match tokio::time::timeout(CHANGE_WITHIN, self.try_change(change)).await {
+    pub(crate) async fn apply_change(&self, change: Change) -> ChangeResult {
+        match tokio::time::timeout(CHANGE_TIMEOUT, self.try_change(change)).await {
             Ok(changed) => changed,
             Err(_) => ChangeResult::Unknown("timed out waiting for the change to take effect".to_owned()),
         }
@@ -125,19 +130,19 @@ impl PeerService {
         // A newly elected leader might not know yet that the previous change is in effect. If this wait times out, the
         // attempt below reports the error.
         let is_settled = |now: &openraft::RaftMetrics<TypeConfig>| now.last_applied >= *now.membership_config.log_id();
-        let _ = self.raft.wait(Some(CHANGE_WITHIN / 4)).metrics(is_settled, "the last change is in effect").await;
+        let _ = self.raft.wait(Some(CHANGE_TIMEOUT / 4)).metrics(is_settled, "the last change is in effect").await;
         let voters = match change {
-            Change::Promote(node) => Some(Voters::More(node)),
-            Change::Demote(node) | Change::Remove(node) if self.has_vote(node) => Some(Voters::Less(node)),
+            Change::Promote(node) => Some(VoterChange::More(node)),
+            Change::Demote(node) | Change::Remove(node) if self.is_voter(node) => Some(VoterChange::Less(node)),
             Change::Learn(_) | Change::TransferTo(_) | Change::Demote(_) | Change::Remove(_) => None,
         };
         if let Some(voters) = voters
-            && let Some(why) = self.objection(voters).await
+            && let Some(why) = self.check_quorum(voters).await
         {
             return ChangeResult::Refused(why);
         }
         let written = match change {
-            Change::Learn(member) => return self.learn(member).await,
+            Change::Learn(member) => return self.add_learner(member).await,
             Change::TransferTo(node) => return self.transfer_to(node).await,
             Change::Promote(node) => {
                 self.raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([node])), false).await
@@ -147,7 +152,7 @@ impl PeerService {
             }
             Change::Remove(node) => return self.remove(node).await,
         };
-        changed(written)
+        to_change_result(written)
     }
 
     /// Returns whether a node is a member, according to this node's view of the membership.
@@ -155,11 +160,11 @@ impl PeerService {
         self.raft.metrics().borrow_watched().membership_config.membership().get_node(&node).is_some()
     }
 
-    fn has_vote(&self, node: NodeId) -> bool {
+    fn is_voter(&self, node: NodeId) -> bool {
         self.raft.metrics().borrow_watched().membership_config.membership().voter_ids().any(|voter| voter == node)
     }
 
-    async fn learn(&self, member: peer::Member) -> ChangeResult {
+    async fn add_learner(&self, member: peer::Member) -> ChangeResult {
         let Some(cluster) = self.pass.cluster().get() else {
             return ChangeResult::Refused(
                 "The cluster has not been formed yet. Start all initial members and try again.".to_owned(),
@@ -170,7 +175,7 @@ impl PeerService {
             return ChangeResult::NotLeader(metrics.current_leader);
         }
         let known = metrics.membership_config.membership().get_node(&member.id).cloned();
-        if known.is_none() && self.applier.with_machine(|machine| machine.knows(member.id)) {
+        if known.is_none() && self.applier.with_machine(|machine| machine.is_known_node(member.id)) {
             return ChangeResult::Refused(format!(
                 "Node ID {} has been used before and cannot be reused. Give the node a new ID.",
                 member.id
@@ -196,14 +201,14 @@ impl PeerService {
         }
         let node = Node { addr: member.addr, store_uuid };
         if known.is_none_or(|known| known.addr == node.addr) {
-            return changed(self.raft.add_learner(member.id, node, false).await);
+            return to_change_result(self.raft.add_learner(member.id, node, false).await);
         }
         // The store UUID matches, so this is the same node at a new address.
         let addr = node.addr.clone();
         let moved = ChangeMembers::SetNodes(BTreeMap::from([(member.id, node)]));
-        let moved = changed(self.raft.change_membership(moved, true).await);
+        let moved = to_change_result(self.raft.change_membership(moved, true).await);
         if matches!(moved, ChangeResult::Done(_)) {
-            self.dial.note_address(member.id, &addr);
+            self.dial.record_address(member.id, &addr);
         }
         moved
     }
@@ -215,12 +220,12 @@ impl PeerService {
                 "Node {node} is not a member of the cluster. Run `gateway cluster status` to list the members."
             ));
         }
-        if self.has_vote(node) {
+        if self.is_voter(node) {
             let voters = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
             // A voter that is removed without being retained as a learner is no longer a member.
-            return changed(self.raft.change_membership(voters, false).await);
+            return to_change_result(self.raft.change_membership(voters, false).await);
         }
-        changed(self.raft.change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([node])), false).await)
+        to_change_result(self.raft.change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([node])), false).await)
     }
 
     async fn transfer_to(&self, node: NodeId) -> ChangeResult {
@@ -228,13 +233,14 @@ impl PeerService {
         if metrics.current_leader != Some(self.pass.node()) {
             return ChangeResult::NotLeader(metrics.current_leader);
         }
-        if !self.has_vote(node) {
+        if !self.is_voter(node) {
             return ChangeResult::Refused(format!("Node {node} is not a voter, so it cannot become the leader."));
         }
         if let Err(error) = self.raft.trigger().transfer_leader(node).await {
             return ChangeResult::Unknown(error.to_string());
         }
-        let taken = self.raft.wait(Some(CHANGE_WITHIN / 4)).current_leader(node, "the leadership is transferred").await;
+        let taken =
+            self.raft.wait(Some(CHANGE_TIMEOUT / 4)).current_leader(node, "the leadership is transferred").await;
         match taken {
             Ok(metrics) => ChangeResult::Done(metrics.last_applied.map_or(0, |id| id.index)),
             Err(error) => ChangeResult::Unknown(error.to_string()),
@@ -242,7 +248,7 @@ impl PeerService {
     }
 }
 
-fn changed(
+fn to_change_result(
     written: Result<
         openraft::raft::ClientWriteResponse<TypeConfig>,
         RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
@@ -268,8 +274,8 @@ fn changed(
 #[tonic::async_trait]
 impl peer::members_server::Members for PeerService {
     async fn adopt(&self, request: Request<peer::AdoptRequest>) -> Result<Response<peer::AdoptResponse>, Status> {
-        let from = self.pass.check_stranger(&request)?;
-        let replaced = PeerCredentials::replaced_of(&request);
+        let from = self.pass.check_before_join(&request)?;
+        let replaced = PeerCredentials::parse_replaced_header(&request);
         let request = request.into_inner();
         let cluster: [u8; 16] = request
             .cluster_id
@@ -283,7 +289,7 @@ impl peer::members_server::Members for PeerService {
                     "node {here} already belongs to cluster {ours}; node {from} lost its data, so remove it and add \
                      it again with a new ID"
                 );
-                return Err(self.pass.refuse(&why));
+                return Err(self.pass.reject(&why));
             }
             Some(_) => {}
             None => {
@@ -293,7 +299,7 @@ impl peer::members_server::Members for PeerService {
                     store_uuid: self.pass.store(),
                 };
                 let path = self.data_dir.join(identity::FILE);
-                let known = self.pass.replaced().add(&self.data_dir, &replaced.all());
+                let known = self.pass.replaced_clusters().add(&self.data_dir, &replaced.all());
                 let written = known.and_then(|()| jobs::blocking::in_place(|| identity.write(&path)));
                 written.map_err(|error| Status::internal(error.to_string()))?;
                 self.pass.cluster().set(cluster);
@@ -309,7 +315,7 @@ impl peer::members_server::Members for PeerService {
             .into_inner()
             .change
             .ok_or_else(|| Status::invalid_argument("the request contains no membership change"))?;
-        match self.change_here(change).await {
+        match self.apply_change(change).await {
             ChangeResult::Done(index) => Ok(Response::new(peer::ChangeResponse { index })),
             ChangeResult::NotLeader(_) => Err(Status::failed_precondition("this node is not the leader")),
             ChangeResult::Refused(why) => Err(Status::invalid_argument(why)),
@@ -319,11 +325,11 @@ impl peer::members_server::Members for PeerService {
 
     async fn status(&self, request: Request<peer::StatusRequest>) -> Result<Response<peer::StatusResponse>, Status> {
         self.pass.check(&request)?;
-        Ok(Response::new(self.status_here(request.into_inner().thorough)))
+        Ok(Response::new(self.local_status(request.into_inner().thorough)))
     }
 
     async fn exchange(&self, request: Request<peer::Settings>) -> Result<Response<peer::Settings>, Status> {
-        self.exchanged(request).await
+        self.handle_exchange(request).await
     }
 }
 
@@ -332,8 +338,8 @@ impl peer::members_server::Members for PeerService {
 ///
 /// An unreachable member does not stop the remaining requests, because another member might know of a cluster that this
 /// node used to belong to.
-pub(crate) async fn gather(
-    dial: &Dial,
+pub(crate) async fn adopt_all(
+    dial: &Dialer,
     members: &[(NodeId, String)],
     cluster: [u8; 16],
 ) -> Result<BTreeMap<NodeId, Node>, Status> {

@@ -22,18 +22,18 @@ mod stored_responses;
 mod tls;
 mod wire;
 
-pub(crate) use cert_validity::day;
+pub(crate) use cert_validity::format_time;
 pub(crate) use client::Network;
-pub(crate) use dialer::{Dial, Lane};
+pub(crate) use dialer::{Dialer, Lane};
 pub(crate) use leader_stream::{LeaderConnection, Routes, propose, read_index};
-pub(crate) use members::{ChangeResult, change, gather, ping, status};
+pub(crate) use members::{ChangeResult, adopt_all, change, ping, status};
 pub(crate) use peer_credentials::PeerCredentials;
 pub(crate) use server::{PeerListener, PeerService, listen, serve};
 pub use settings_exchange::{KnownSetting, Setting, Settings, SettingsMessage, Version};
-pub use stored_responses::AnswerSource;
+pub use stored_responses::ResponseSource;
 pub(crate) use stored_responses::fetch;
-pub use tls::{Ending, TlsFiles, check_files, node_named_in};
-pub(crate) use tls::{Pem, RENEW, Tls};
+pub use tls::{CertExpiry, TlsFiles, certificate_node_id, check_files};
+pub(crate) use tls::{Pem, RENEWAL_HINT, Tls};
 
 /// The maximum size of a peer message. It fits the largest batch of entries, or the message of a node with thousands of
 /// pools, with some headroom.

@@ -16,16 +16,16 @@ use crate::identity::ClusterId;
 use crate::replaced_clusters::ReplacedClusters;
 use crate::types::NodeId;
 
-const CLUSTER: &str = "tokligence-cluster";
-const FROM: &str = "tokligence-from";
-const FROM_STORE: &str = "tokligence-from-store";
-const TO: &str = "tokligence-to";
-const TO_STORE: &str = "tokligence-to-store";
-const VERSION: &str = "tokligence-version";
+const CLUSTER_HEADER: &str = "tokligence-cluster";
+const FROM_HEADER: &str = "tokligence-from";
+const FROM_STORE_HEADER: &str = "tokligence-from-store";
+const TO_HEADER: &str = "tokligence-to";
+const TO_STORE_HEADER: &str = "tokligence-to-store";
+const VERSION_HEADER: &str = "tokligence-version";
 /// The header that lists the clusters that the sender's cluster has replaced.
-const REPLACED: &str = "tokligence-replaced";
+const REPLACED_HEADER: &str = "tokligence-replaced";
 /// The header on a rejection that indicates that the sender's cluster has been replaced.
-const IS_OVER: &str = "tokligence-is-over";
+const SUPERSEDED_HEADER: &str = "tokligence-is-over";
 
 /// The version of the peer protocol.
 const WIRE_VERSION: &str = "1";
@@ -63,32 +63,32 @@ impl PeerCredentials {
     }
 
     /// Sets the list of clusters that this node's cluster has replaced.
-    pub(crate) fn with(self, replaced: ReplacedClusters) -> Self {
+    pub(crate) fn with_replaced_clusters(self, replaced: ReplacedClusters) -> Self {
         Self { replaced, ..self }
     }
 
     /// Returns the clusters that this node's cluster has replaced.
-    pub(crate) fn replaced(&self) -> &ReplacedClusters {
+    pub(crate) fn replaced_clusters(&self) -> &ReplacedClusters {
         &self.replaced
     }
 
     /// Adds the list of replaced clusters to a request for a joining node.
-    pub(crate) fn with_replaced<T>(&self, mut request: Request<T>) -> Request<T> {
+    pub(crate) fn add_replaced_header<T>(&self, mut request: Request<T>) -> Request<T> {
         if let Ok(text) = self.replaced.text().parse() {
-            request.metadata_mut().insert(REPLACED, text);
+            request.metadata_mut().insert(REPLACED_HEADER, text);
         }
         request
     }
 
     /// Returns the list of replaced clusters from a request that adds this node to a cluster.
-    pub(crate) fn replaced_of<T>(request: &Request<T>) -> ReplacedClusters {
-        field(request.metadata(), REPLACED).map_or_else(|_| ReplacedClusters::default(), ReplacedClusters::parse)
+    pub(crate) fn parse_replaced_header<T>(request: &Request<T>) -> ReplacedClusters {
+        field(request.metadata(), REPLACED_HEADER).map_or_else(|_| ReplacedClusters::default(), ReplacedClusters::parse)
     }
 
     /// Makes this node leave the cluster if a rejection indicates that its cluster has been replaced.
-    pub(crate) fn heed(&self, refusal: &Status) {
-        if refusal.metadata().contains_key(IS_OVER) {
-            self.fault.end(refusal.message());
+    pub(crate) fn handle_rejection(&self, refusal: &Status) {
+        if refusal.metadata().contains_key(SUPERSEDED_HEADER) {
+            self.fault.raise(refusal.message());
         }
     }
 
@@ -97,7 +97,7 @@ impl PeerCredentials {
     }
 
     /// Records whether this node is bootstrapping a cluster.
-    pub(crate) fn set_founds(&self, founds: bool) {
+    pub(crate) fn set_bootstrapping(&self, founds: bool) {
         self.founds.store(founds, Ordering::Release);
     }
 
@@ -118,12 +118,12 @@ impl PeerCredentials {
     pub(crate) fn sign<T>(&self, mut request: Request<T>, to: NodeId, store: Option<[u8; 16]>) -> Request<T> {
         let cluster = self.cluster.get().map(hex::encode).unwrap_or_default();
         let fields = [
-            (VERSION, WIRE_VERSION.to_owned()),
-            (CLUSTER, cluster),
-            (FROM, self.node.to_string()),
-            (FROM_STORE, hex::encode(self.store)),
-            (TO, to.to_string()),
-            (TO_STORE, store.map(hex::encode).unwrap_or_default()),
+            (VERSION_HEADER, WIRE_VERSION.to_owned()),
+            (CLUSTER_HEADER, cluster),
+            (FROM_HEADER, self.node.to_string()),
+            (FROM_STORE_HEADER, hex::encode(self.store)),
+            (TO_HEADER, to.to_string()),
+            (TO_STORE_HEADER, store.map(hex::encode).unwrap_or_default()),
         ];
         for (name, value) in fields {
             if let Ok(value) = value.parse() {
@@ -137,28 +137,28 @@ impl PeerCredentials {
     pub(crate) fn check<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let fields = request.metadata();
         let extensions = request.extensions();
-        if let Some(why) = self.is_over(fields) {
-            let mut refusal = self.refuse(&why);
-            refusal.metadata_mut().insert(IS_OVER, MetadataValue::from_static("1"));
+        if let Some(why) = self.superseded_reason(fields) {
+            let mut refusal = self.reject(&why);
+            refusal.metadata_mut().insert(SUPERSEDED_HEADER, MetadataValue::from_static("1"));
             return Err(refusal);
         }
         let checked = self.check_caller(fields, extensions).and_then(|from| self.check_cluster(fields).map(|()| from));
-        checked.map_err(|why| self.refuse(&why))
+        checked.map_err(|why| self.reject(&why))
     }
 
     /// Validates a request that is allowed before this node has joined a cluster, and returns the sender's node ID.
-    pub(crate) fn check_stranger<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
-        self.check_caller(request.metadata(), request.extensions()).map_err(|why| self.refuse(&why))
+    pub(crate) fn check_before_join<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
+        self.check_caller(request.metadata(), request.extensions()).map_err(|why| self.reject(&why))
     }
 
     /// Returns a rejection status, and logs the reason unless it has already been logged.
-    pub(crate) fn refuse(&self, why: &str) -> Status {
-        self.note(why);
+    pub(crate) fn reject(&self, why: &str) -> Status {
+        self.log_rejection(why);
         Status::failed_precondition(why)
     }
 
     /// Logs the reason for rejecting a request. Each reason is logged only once.
-    pub(crate) fn note(&self, why: &str) {
+    pub(crate) fn log_rejection(&self, why: &str) {
         let mut logged = self.logged.lock();
         if logged.len() < LOGGED_MAX && logged.insert(why.to_owned()) {
             tracing::warn!(reason = %why, "rejected a request from a peer");
@@ -170,13 +170,13 @@ impl PeerCredentials {
 
     /// Returns the rejection reasons that have been logged.
     #[cfg(test)]
-    pub(crate) fn noted(&self) -> Vec<String> {
+    pub(crate) fn logged_rejections(&self) -> Vec<String> {
         self.logged.lock().iter().cloned().collect()
     }
 
     /// Returns a rejection message if the sender's cluster has been replaced.
-    fn is_over(&self, fields: &MetadataMap) -> Option<String> {
-        let theirs = field(fields, CLUSTER).ok()?;
+    fn superseded_reason(&self, fields: &MetadataMap) -> Option<String> {
+        let theirs = field(fields, CLUSTER_HEADER).ok()?;
         let cluster = hex::decode(theirs).ok()?.try_into().ok()?;
         let ours = hex::encode(self.cluster.get().filter(|_| self.replaced.contains(&cluster))?);
         Some(format!(
@@ -186,15 +186,16 @@ impl PeerCredentials {
     }
 
     fn check_caller(&self, fields: &MetadataMap, extensions: &Extensions) -> Result<NodeId, String> {
-        let version = field(fields, VERSION)?;
+        let version = field(fields, VERSION_HEADER)?;
         if version != WIRE_VERSION {
             return Err(format!("the peer uses protocol version {version}, but this node uses version {WIRE_VERSION}"));
         }
-        let from: NodeId = field(fields, FROM)?.parse().map_err(|_| "the peer's node ID is not a number".to_owned())?;
-        if self.tls && !shows_certificate_of(extensions, from) {
+        let from: NodeId =
+            field(fields, FROM_HEADER)?.parse().map_err(|_| "the peer's node ID is not a number".to_owned())?;
+        if self.tls && !has_node_certificate(extensions, from) {
             return Err(format!("the certificate was not issued for {}", tls::name(from)));
         }
-        let to = field(fields, TO)?;
+        let to = field(fields, TO_HEADER)?;
         if to != self.node.to_string() {
             return Err(format!("this is node {}, not node {to}", self.node));
         }
@@ -202,17 +203,17 @@ impl PeerCredentials {
     }
 
     fn check_cluster(&self, fields: &MetadataMap) -> Result<(), String> {
-        let meant = field(fields, TO_STORE)?;
+        let meant = field(fields, TO_STORE_HEADER)?;
         if !meant.is_empty() && meant != hex::encode(self.store) {
             let why =
                 format!("node {} lost its data; remove it from the cluster and add it again with a new ID", self.node);
             // If this node is not in a cluster yet, a peer can know it by another store only because it lost its data.
             if self.cluster.get().is_none() || self.founds.load(Ordering::Acquire) {
-                self.fault.end(why.clone());
+                self.fault.raise(why.clone());
             }
             return Err(why);
         }
-        let theirs = field(fields, CLUSTER)?;
+        let theirs = field(fields, CLUSTER_HEADER)?;
         match self.cluster.get().map(hex::encode) {
             Some(ours) if ours == theirs => Ok(()),
             Some(ours) => Err(format!("this node belongs to cluster {ours}, but the peer belongs to cluster {theirs}")),
@@ -226,9 +227,9 @@ fn field<'a>(fields: &'a MetadataMap, name: &str) -> Result<&'a str, String> {
     value.ok_or_else(|| format!("the request is missing the {name} header"))
 }
 
-fn shows_certificate_of(extensions: &Extensions, node: NodeId) -> bool {
+fn has_node_certificate(extensions: &Extensions, node: NodeId) -> bool {
     let shown = extensions.get::<CallerCertificates>().and_then(|shown| shown.0.as_deref());
-    shown.and_then(<[_]>::first).is_some_and(|certificate| tls::names(certificate, node))
+    shown.and_then(<[_]>::first).is_some_and(|certificate| tls::is_issued_for(certificate, node))
 }
 
 #[cfg(test)]
@@ -243,15 +244,15 @@ mod tests {
             cluster
         };
         let here = PeerCredentials::new(1, [1; 16], known(2), Fault::new(), false)
-            .with(ReplacedClusters::parse(&format!("{} now", "01".repeat(16))));
+            .with_replaced_clusters(ReplacedClusters::parse(&format!("{} now", "01".repeat(16))));
         let fault = Fault::new();
         let other = PeerCredentials::new(3, [3; 16], known(1), fault.clone(), false);
         let refused = here.check(&other.sign(Request::new(()), 1, Some([9; 16]))).unwrap_err();
-        other.heed(&refused);
+        other.handle_rejection(&refused);
         assert!(fault.reason().is_some_and(|why| why.contains("was replaced by cluster 0202")), "{refused}");
         let stranger = PeerCredentials::new(3, [3; 16], known(5), Fault::new(), false);
         let refused = here.check(&stranger.sign(Request::new(()), 1, None)).unwrap_err();
-        stranger.heed(&refused);
+        stranger.handle_rejection(&refused);
         assert_eq!(stranger.fault.reason(), None, "{refused}");
     }
 
@@ -267,7 +268,7 @@ mod tests {
                 cluster
             };
             let here = PeerCredentials::new(1, [1; 16], known(), fault.clone(), false);
-            here.set_founds(founds);
+            here.set_bootstrapping(founds);
             let leader = PeerCredentials::new(8, [8; 16], known(), Fault::new(), false);
             let refused = here.check(&leader.sign(Request::new(()), 1, Some([9; 16]))).unwrap_err();
             assert!(refused.message().contains("node 1 lost its data"), "{refused}");

@@ -14,11 +14,11 @@ use crate::types::NodeId;
 
 /// The maximum time that a voter may take to accept a new connection and respond, even when it is busy. The measured
 /// network time is added to it.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A change to the set of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Voters {
+pub(super) enum VoterChange {
     /// The given node becomes a voter.
     More(NodeId),
     /// The given node stops being a voter.
@@ -27,10 +27,10 @@ pub(super) enum Voters {
 
 impl PeerService {
     /// Returns the reason to reject a change of voters, or `None` if the change can start.
-    pub(super) async fn objection(&self, change: Voters) -> Option<String> {
+    pub(super) async fn check_quorum(&self, change: VoterChange) -> Option<String> {
         let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
         let changed = match change {
-            Voters::More(node) | Voters::Less(node) => node,
+            VoterChange::More(node) | VoterChange::Less(node) => node,
         };
         let mut asked: BTreeSet<NodeId> = membership.voter_ids().collect();
         asked.insert(changed);
@@ -39,17 +39,17 @@ impl PeerService {
             async move {
                 let Some(addr) = addr.filter(|_| id != self.pass.node()) else { return (id, id == self.pass.node()) };
                 let answer = members::status(&self.dial, id, &addr, false);
-                let within = self.dial.round_trips().timeout(id, ANSWER_WITHIN);
+                let within = self.dial.round_trips().timeout(id, RESPONSE_TIMEOUT);
                 (id, tokio::time::timeout(within, answer).await.is_ok_and(|answer| answer.is_ok()))
             }
         });
-        object(change, &futures_util::future::join_all(answers).await)
+        rejection_reason(change, &futures_util::future::join_all(answers).await)
     }
 }
 
 /// Returns the reason to reject a change, given whether each voter and the affected node responded.
-fn object(change: Voters, answers: &[(NodeId, bool)]) -> Option<String> {
-    let remain = answers.iter().filter(|(id, _)| change != Voters::Less(*id));
+fn rejection_reason(change: VoterChange, answers: &[(NodeId, bool)]) -> Option<String> {
+    let remain = answers.iter().filter(|(id, _)| change != VoterChange::Less(*id));
     let silent: Vec<String> = remain.clone().filter(|(_, is_there)| !is_there).map(|(id, _)| id.to_string()).collect();
     if silent.is_empty() {
         return None;
@@ -58,19 +58,19 @@ fn object(change: Voters, answers: &[(NodeId, bool)]) -> Option<String> {
     let has_majority = 2 * (remain.clone().count() - silent.len()) > remain.count();
     match change {
         // Removing a dead node is an improvement, as long as the remaining voters have a responsive majority.
-        Voters::Less(gone) if has_majority && answers.contains(&(gone, false)) => None,
-        Voters::Less(gone) if has_majority => Some(format!(
+        VoterChange::Less(gone) if has_majority && answers.contains(&(gone, false)) => None,
+        VoterChange::Less(gone) if has_majority => Some(format!(
             "Node {gone} is healthy and cannot be removed while another voter is unresponsive ({nodes}). Start or \
                  remove the unresponsive node first."
         )),
-        Voters::Less(gone) => Some(format!(
+        VoterChange::Less(gone) => Some(format!(
             "Removing node {gone} would leave the cluster without a majority, because other voters are \
                  unresponsive ({nodes}). Start them first."
         )),
-        Voters::More(new) if silent == [new.to_string()] => {
-            Some(format!("The new voter ({nodes}) is not responding. Start it and try again."))
+        VoterChange::More(new) if silent == [new.to_string()] => {
+            Some(format!("Cannot make {nodes} a voter because it is not responding. Start it and try again."))
         }
-        Voters::More(new) => Some(format!(
+        VoterChange::More(new) => Some(format!(
             "Node {new} cannot become a voter while another voter is unresponsive ({nodes}). Start or remove the \
                  unresponsive node first."
         )),
@@ -87,18 +87,18 @@ mod tests {
             (1..=of).map(|id| (id, !silent.contains(&id))).collect()
         };
         for (change, silent, of, may) in [
-            (Voters::Less(3), &[][..], 3, true),
-            (Voters::Less(2), &[2], 3, true),
-            (Voters::Less(3), &[2], 3, false),
-            (Voters::Less(2), &[2, 3], 5, true),
-            (Voters::Less(1), &[2], 5, false),
-            (Voters::Less(2), &[2, 3], 4, true),
-            (Voters::Less(2), &[2, 3], 3, false),
-            (Voters::More(4), &[], 4, true),
-            (Voters::More(4), &[4], 4, false),
-            (Voters::More(4), &[2], 4, false),
+            (VoterChange::Less(3), &[][..], 3, true),
+            (VoterChange::Less(2), &[2], 3, true),
+            (VoterChange::Less(3), &[2], 3, false),
+            (VoterChange::Less(2), &[2, 3], 5, true),
+            (VoterChange::Less(1), &[2], 5, false),
+            (VoterChange::Less(2), &[2, 3], 4, true),
+            (VoterChange::Less(2), &[2, 3], 3, false),
+            (VoterChange::More(4), &[], 4, true),
+            (VoterChange::More(4), &[4], 4, false),
+            (VoterChange::More(4), &[2], 4, false),
         ] {
-            let objection = object(change, &there(silent, of));
+            let objection = rejection_reason(change, &there(silent, of));
             assert_eq!(objection.is_none(), may, "{change:?} with {silent:?} of {of} silent: {objection:?}");
         }
     }

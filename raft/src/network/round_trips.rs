@@ -14,7 +14,7 @@ const SAMPLES: usize = 4;
 
 /// The time after a member's last response to a probe for which its measurement stays current. Probes are sent twice
 /// per second.
-const CURRENT_FOR: Duration = Duration::from_secs(5);
+const SAMPLE_TTL: Duration = Duration::from_secs(5);
 
 /// A request on a new connection takes three round trips: TCP, TLS and the request. The fourth is a margin for jitter.
 const ROUND_TRIPS_PER_REQUEST: u32 = 4;
@@ -45,7 +45,7 @@ impl RoundTrips {
     /// Returns the estimate if the member has responded recently.
     pub(crate) fn current(&self, node: NodeId) -> Option<Duration> {
         let &(measured_at, _) = self.0.lock().get(&node)?.back()?;
-        self.latest(node).filter(|_| measured_at.elapsed() < CURRENT_FOR)
+        self.latest(node).filter(|_| measured_at.elapsed() < SAMPLE_TTL)
     }
 
     /// Returns the timeout for a request to a member: `processing` plus the network time, including the time to open a

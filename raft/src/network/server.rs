@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{MESSAGE_BYTES_MAX, accept, wire};
 use crate::apply::Applier;
 use crate::leader::LeaderInbox;
-use crate::network::{AnswerSource, PeerCredentials, Settings};
+use crate::network::{PeerCredentials, ResponseSource, Settings};
 use crate::types::{Snapshot, TypeConfig};
 
 /// The maximum size of a snapshot that this node accepts.
@@ -40,11 +40,11 @@ pub(crate) struct PeerService {
     /// The leader loop's inbox, which is set once the loop is running.
     pub(crate) leader_inbox: OnceLock<LeaderInbox>,
     /// The source of the stored responses that peers can fetch.
-    pub(crate) shelf: OnceLock<Arc<dyn AnswerSource>>,
+    pub(crate) shelf: OnceLock<Arc<dyn ResponseSource>>,
     /// The settings that this node shares with its peers.
     pub(crate) settings: OnceLock<Arc<dyn Settings>>,
     pub(crate) data_dir: std::path::PathBuf,
-    pub(crate) dial: super::Dial,
+    pub(crate) dial: super::Dialer,
 }
 
 impl PeerService {
@@ -87,26 +87,29 @@ pub(crate) async fn serve(
     }
 }
 
-type Appended = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
+type AppendResponses = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
 
-fn stopped(error: impl std::fmt::Display) -> Status {
+fn stopped_status(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("this node has left the Raft group: {error}"))
 }
 
 #[tonic::async_trait]
 impl peer::raft_server::Raft for PeerService {
-    type AppendStream = Appended;
+    type AppendStream = AppendResponses;
 
-    async fn append(&self, request: Request<Streaming<peer::AppendRequest>>) -> Result<Response<Appended>, Status> {
+    async fn append(
+        &self,
+        request: Request<Streaming<peer::AppendRequest>>,
+    ) -> Result<Response<AppendResponses>, Status> {
         let from = self.pass.check(&request)?;
         // An invalid message ends the stream. The leader then opens a new stream.
         let pass = self.pass.clone();
         let readable = move |message: Result<peer::AppendRequest, Status>| {
-            let read = message.and_then(wire::append_from);
+            let read = message.and_then(wire::decode_append);
             if let Err(status) = &read
-                && accept::is_unreadable(status.code())
+                && accept::is_invalid_request(status.code())
             {
-                pass.note(&format!("node {from}: {}", status.message()));
+                pass.log_rejection(&format!("node {from}: {}", status.message()));
             }
             std::future::ready(read.ok())
         };
@@ -115,18 +118,18 @@ impl peer::raft_server::Raft for PeerService {
         let requests = requests.filter_map(std::future::ready);
         let results = self.raft.stream_append(Box::pin(requests));
         let results = results.map(|result| match result {
-            Ok(result) => Ok(wire::appended_to(&result)),
-            Err(fatal) => Err(stopped(fatal)),
+            Ok(result) => Ok(wire::encode_append_response(&result)),
+            Err(fatal) => Err(stopped_status(fatal)),
         });
         Ok(Response::new(Box::pin(results)))
     }
 
     async fn heartbeat(&self, request: Request<peer::AppendRequest>) -> Result<Response<peer::AppendResponse>, Status> {
         let from = self.pass.check(&request)?;
-        let request = wire::append_from(request.into_inner())?;
+        let request = wire::decode_append(request.into_inner())?;
         let prev = request.prev_log_id;
         let term = request.vote.leader_id.term;
-        let result = match self.raft.append_entries(request).await.map_err(stopped)? {
+        let result = match self.raft.append_entries(request).await.map_err(stopped_status)? {
             AppendEntriesResponse::Success => Ok(prev),
             AppendEntriesResponse::PartialSuccess(last) => Ok(last),
             AppendEntriesResponse::Conflict => {
@@ -134,27 +137,27 @@ impl peer::raft_server::Raft for PeerService {
                 Err(openraft::raft::StreamAppendError::Conflict(prev))
             }
             AppendEntriesResponse::HigherVote(vote) => {
-                self.pass.note(&format!("node {from} claims to be the leader for the outdated term {term}"));
+                self.pass.log_rejection(&format!("node {from} claims to be the leader for the outdated term {term}"));
                 Err(openraft::raft::StreamAppendError::HigherVote(vote))
             }
         };
-        Ok(Response::new(wire::appended_to(&result)))
+        Ok(Response::new(wire::encode_append_response(&result)))
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
         self.pass.check(&request)?;
-        let asked = wire::ask_vote_from(request.into_inner())?;
-        let voted = self.raft.vote(asked).await.map_err(stopped)?;
-        Ok(Response::new(wire::voted_to(&voted)))
+        let asked = wire::decode_vote_request(request.into_inner())?;
+        let voted = self.raft.vote(asked).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 
     async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
         let from = self.pass.check(&request)?;
-        let asked = wire::ask_vote_from(request.into_inner())?;
+        let asked = wire::decode_vote_request(request.into_inner())?;
         let round_trip = self.dial.round_trips().latest(from).unwrap_or_default();
-        let mut voted = self.raft.pre_vote(asked.clone()).await.map_err(stopped)?;
+        let mut voted = self.raft.pre_vote(asked.clone()).await.map_err(stopped_status)?;
         voted.vote_granted &= !self.dial.pre_votes.wins_tie(&asked, round_trip);
-        Ok(Response::new(wire::voted_to(&voted)))
+        Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 
     async fn snapshot(
@@ -172,7 +175,7 @@ impl peer::raft_server::Raft for PeerService {
         if bytes > SNAPSHOT_BYTES_MAX {
             return Err(Status::invalid_argument(format!("a snapshot of {bytes} bytes is too large")));
         }
-        let (vote, meta) = wire::head_from(head)?;
+        let (vote, meta) = wire::decode_snapshot_head(head)?;
         let mut body = Vec::new();
         while let Some(chunk) = chunks.message().await? {
             let Some(Part::Body(part)) = chunk.part else {
@@ -187,8 +190,8 @@ impl peer::raft_server::Raft for PeerService {
             return Err(Status::invalid_argument("the snapshot is truncated"));
         }
         let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: body }).await;
-        let response = installed.map_err(stopped)?;
-        Ok(Response::new(peer::SnapshotResponse { vote: Some(wire::vote_to(&response.vote)) }))
+        let response = installed.map_err(stopped_status)?;
+        Ok(Response::new(peer::SnapshotResponse { vote: Some(wire::encode_vote(&response.vote)) }))
     }
 
     async fn transfer(
@@ -196,8 +199,8 @@ impl peer::raft_server::Raft for PeerService {
         request: Request<peer::TransferRequest>,
     ) -> Result<Response<peer::TransferResponse>, Status> {
         self.pass.check(&request)?;
-        let request = wire::transfer_from(request.into_inner())?;
-        let response = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
-        Ok(Response::new(wire::transferred_to(&response)))
+        let request = wire::decode_transfer(request.into_inner())?;
+        let response = self.raft.handle_transfer_leader(request).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::encode_transfer_response(&response)))
     }
 }

@@ -104,7 +104,7 @@ pub trait Settings: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// Returns an error if the settings were not stored.
-    fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>>;
+    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>>;
 }
 
 impl Participant {
@@ -121,7 +121,7 @@ impl Participant {
         within: Duration,
     ) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
-            let address = self.address_of(node).ok_or("the node is not a cluster member")?;
+            let address = self.member_address(node).ok_or("the node is not a cluster member")?;
             let call = async {
                 let client = MembersClient::new(self.dial().persistent(node, &address, Lane::Exchange)?);
                 let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -130,14 +130,14 @@ impl Participant {
             };
             match tokio::time::timeout(self.dial().round_trips().timeout(node, within), call).await {
                 Ok(Ok(answer)) => Ok(answer.into()),
-                Ok(Err(status)) => Err(why(&status)),
+                Ok(Err(status)) => Err(error_message(&status)),
                 Err(_) => Err("the request to the node timed out".to_owned()),
             }
         })
     }
 }
 
-fn why(status: &Status) -> String {
+fn error_message(status: &Status) -> String {
     match status.code() {
         Code::Unimplemented => "the node runs an older release that does not support this request".to_owned(),
         _ => status.message().to_owned(),
@@ -147,14 +147,17 @@ fn why(status: &Status) -> String {
 impl PeerService {
     /// Handles a settings exchange. Non-members are rejected, because a removed node might still have a valid
     /// certificate.
-    pub(super) async fn exchanged(&self, request: Request<peer::Settings>) -> Result<Response<peer::Settings>, Status> {
+    pub(super) async fn handle_exchange(
+        &self,
+        request: Request<peer::Settings>,
+    ) -> Result<Response<peer::Settings>, Status> {
         let from = self.pass.check(&request)?;
         if !self.is_member(from) {
-            return Err(self.pass.refuse(&format!("node {from} is not a cluster member")));
+            return Err(self.pass.reject(&format!("node {from} is not a cluster member")));
         }
         let settings: &Arc<dyn Settings> =
             self.settings.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
-        let answer = settings.take_up(request.into_inner().into()).await;
+        let answer = settings.merge(request.into_inner().into()).await;
         answer.map(|message| Response::new(message.into())).map_err(Status::internal)
     }
 }
@@ -238,10 +241,10 @@ mod tests {
     #[test]
     fn a_member_with_an_older_build_is_recognized() {
         assert_eq!(
-            why(&Status::unimplemented("")),
+            error_message(&Status::unimplemented("")),
             "the node runs an older release that does not support this request"
         );
-        assert_eq!(why(&Status::unavailable("this node is starting")), "this node is starting");
+        assert_eq!(error_message(&Status::unavailable("this node is starting")), "this node is starting");
     }
 
     #[test]

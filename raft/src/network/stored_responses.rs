@@ -10,19 +10,24 @@ use proto::peer::ledger_client::LedgerClient;
 use tonic::{Request, Status};
 
 use super::MESSAGE_BYTES_MAX;
-use super::dialer::Dial;
+use super::dialer::Dialer;
 use crate::types::NodeId;
 
 /// A source of stored responses that other nodes can fetch.
-pub trait AnswerSource: Send + Sync + fmt::Debug {
+pub trait ResponseSource: Send + Sync + fmt::Debug {
     /// Returns the response with this name once it is complete. Returns `None` if the response does not exist and never
     /// will.
     fn fetch(&self, name: [u8; 16]) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send + '_>>;
 }
 
 /// Fetches a stored response from a member, without a timeout.
-pub(crate) async fn fetch(dial: &Dial, node: NodeId, address: &str, name: [u8; 16]) -> Result<Option<Vec<u8>>, Status> {
-    let client = LedgerClient::new(dial.now(node, address).await?);
+pub(crate) async fn fetch(
+    dial: &Dialer,
+    node: NodeId,
+    address: &str,
+    name: [u8; 16],
+) -> Result<Option<Vec<u8>>, Status> {
+    let client = LedgerClient::new(dial.connect(node, address).await?);
     let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
     let request = dial.pass.sign(Request::new(peer::FetchRequest { name: name.to_vec() }), node, None);
     Ok(client.fetch(request).await?.into_inner().kept)

@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::cert_validity::{self, day};
+use super::cert_validity::{self, format_time};
 use crate::types::NodeId;
 use base::Problem;
 use base::clock;
@@ -32,7 +32,7 @@ const KEY: &str = "peer.key";
 const CA: &str = "peer.ca";
 
 /// The advice in messages about an expiring or expired certificate.
-pub(crate) const RENEW: &str = "renew it, e.g. with `certificates.sh renew`";
+pub(crate) const RENEWAL_HINT: &str = "renew it, e.g. with `certificates.sh renew`";
 
 /// A node's PEM files: its certificate, which is issued for `node-ID`, its private key, and the cluster's CA
 /// certificate.
@@ -48,7 +48,7 @@ pub struct TlsFiles {
 
 /// A certificate file and its expiration time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ending {
+pub struct CertExpiry {
     /// The configuration key that specifies the file.
     pub key: &'static str,
     /// The path of the file.
@@ -95,7 +95,7 @@ impl std::fmt::Debug for Tls {
 impl Tls {
     /// Reads the PEM files and builds the TLS configuration.
     pub(crate) fn read(files: &TlsFiles) -> Result<Self, Problem> {
-        let held = MatchingFiles::of(files, Pem::read(files)?)?;
+        let held = MatchingFiles::from_pem(files, Pem::read(files)?)?;
         Ok(Self { files: Arc::new(files.clone()), held: Arc::new(RwLock::new(Arc::new(held))) })
     }
 
@@ -104,36 +104,36 @@ impl Tls {
     }
 
     /// Returns whether the given file contents are the ones in use.
-    pub(crate) fn has(&self, pem: &Pem) -> bool {
-        self.held().pem == *pem
+    pub(crate) fn is_using(&self, pem: &Pem) -> bool {
+        self.current().pem == *pem
     }
 
     /// Switches to the given certificates for new connections, provided that other nodes would accept them.
-    pub(crate) fn take_up(&self, node: NodeId, pem: Pem) -> Result<(), Problem> {
-        let held = MatchingFiles::of(&self.files, pem)?;
+    pub(crate) fn reload(&self, node: NodeId, pem: Pem) -> Result<(), Problem> {
+        let held = MatchingFiles::from_pem(&self.files, pem)?;
         held.check(&self.files, node)?;
         *self.held.write() = Arc::new(held);
         Ok(())
     }
 
     /// Returns the expiration times of the node's certificate and the CA certificate.
-    pub(crate) fn endings(&self) -> Vec<Ending> {
-        self.held().endings(&self.files)
+    pub(crate) fn expiries(&self) -> Vec<CertExpiry> {
+        self.current().expiries(&self.files)
     }
 
     /// Returns an acceptor that requires a client certificate signed by the cluster's CA.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        self.held().acceptor.clone()
+        self.current().acceptor.clone()
     }
 
     /// Performs a mutual TLS handshake with node `to`, which must present a certificate issued for that node.
     pub(super) async fn connect(&self, to: NodeId, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = ServerName::try_from(name(to)).map_err(io::Error::other)?;
-        let connector = self.held().connector.clone();
+        let connector = self.current().connector.clone();
         connector.connect(name, stream).await
     }
 
-    fn held(&self) -> Arc<MatchingFiles> {
+    fn current(&self) -> Arc<MatchingFiles> {
         self.held.read().clone()
     }
 }
@@ -142,10 +142,10 @@ impl Tls {
 ///
 /// # Errors
 /// Returns an error for the first problem that would prevent the node from starting or make other nodes reject it.
-pub fn check_files(files: &TlsFiles, node: NodeId) -> Result<Vec<Ending>, Problem> {
-    let held = MatchingFiles::of(files, Pem::read(files)?)?;
+pub fn check_files(files: &TlsFiles, node: NodeId) -> Result<Vec<CertExpiry>, Problem> {
+    let held = MatchingFiles::from_pem(files, Pem::read(files)?)?;
     held.check(files, node)?;
-    Ok(held.endings(files))
+    Ok(held.expiries(files))
 }
 
 /// Parsed certificate files that match each other, and the TLS configuration built from them.
@@ -159,7 +159,7 @@ struct MatchingFiles {
 }
 
 impl MatchingFiles {
-    fn of(files: &TlsFiles, pem: Pem) -> Result<Self, Problem> {
+    fn from_pem(files: &TlsFiles, pem: Pem) -> Result<Self, Problem> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let authorities = certificates(CA, &files.ca, &pem.ca)?;
         let chain = certificates(CERT, &files.cert, &pem.cert)?;
@@ -201,7 +201,7 @@ impl MatchingFiles {
         let verifier = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), provider).build();
         let verifier = verifier.map_err(|error| unfit(&error))?;
         let expected = ServerName::try_from(name(node)).map_err(|error| unfit(&error))?;
-        let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::agreed_us()));
+        let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::cluster_wall_us()));
         let (own, others) = self.chain.split_first().ok_or_else(|| unfit(&"the file contains no certificate"))?;
         match verifier.verify_server_cert(own, others, &expected, &[], now) {
             Ok(_) => Ok(()),
@@ -211,7 +211,7 @@ impl MatchingFiles {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             )) => Err(unfit(&format!("the certificate is not signed by the CA in {}", files.ca.display()))),
-            Err(error) => Err(unfit(&in_words("the certificate", &error))),
+            Err(error) => Err(unfit(&describe_error("the certificate", &error))),
         }
     }
 
@@ -219,13 +219,14 @@ impl MatchingFiles {
     ///
     /// The certificate expires when the first certificate in its chain does. If there are several CAs, the one that
     /// expires last counts, because it replaces the others.
-    fn endings(&self, files: &TlsFiles) -> Vec<Ending> {
-        let ends =
-            |all: &[CertificateDer<'_>]| all.iter().filter_map(|one| cert_validity::end(one)).collect::<Vec<_>>();
+    fn expiries(&self, files: &TlsFiles) -> Vec<CertExpiry> {
+        let ends = |all: &[CertificateDer<'_>]| {
+            all.iter().filter_map(|one| cert_validity::expires_at(one)).collect::<Vec<_>>()
+        };
         let cert = ends(&self.chain).into_iter().min().map(|ends| (CERT, &files.cert, ends));
         let ca = ends(&self.authorities).into_iter().max().map(|ends| (CA, &files.ca, ends));
         let all = [cert, ca].into_iter().flatten();
-        all.map(|(key, file, ends)| Ending { key, file: file.clone(), ends }).collect()
+        all.map(|(key, file, ends)| CertExpiry { key, file: file.clone(), ends }).collect()
     }
 }
 
@@ -245,7 +246,7 @@ pub(super) fn name(node: NodeId) -> String {
 }
 
 /// Returns whether a certificate was issued for the given node.
-pub(super) fn names(certificate: &CertificateDer<'_>, node: NodeId) -> bool {
+pub(super) fn is_issued_for(certificate: &CertificateDer<'_>, node: NodeId) -> bool {
     let Ok(parsed) = rustls::server::ParsedCertificate::try_from(certificate) else { return false };
     let Ok(server_name) = ServerName::try_from(name(node)) else { return false };
     rustls::client::verify_server_name(&parsed, &server_name).is_ok()
@@ -253,7 +254,7 @@ pub(super) fn names(certificate: &CertificateDer<'_>, node: NodeId) -> bool {
 
 /// Returns the ID of the node that a certificate file was issued for, or `None` if the file is unreadable or has no
 /// node name.
-pub fn node_named_in(cert: &Path) -> Option<NodeId> {
+pub fn certificate_node_id(cert: &Path) -> Option<NodeId> {
     let certificates = certificates(CERT, cert, &fs::read(cert).ok()?).ok()?;
     let parsed = rustls::server::ParsedCertificate::try_from(certificates.first()?).ok()?;
     // No node has ID 0, so verification fails with an error that lists the names in the certificate.
@@ -268,23 +269,23 @@ pub fn node_named_in(cert: &Path) -> Option<NodeId> {
 
 /// Describes a rustls error about a certificate or a peer. The same cause always produces the same message, regardless
 /// of the current time.
-fn in_words(certificate: &str, error: &rustls::Error) -> String {
+fn describe_error(certificate: &str, error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            format!("{certificate} expired on {}; {RENEW}", day(not_after.as_secs()))
+            format!("{certificate} expired on {}; {RENEWAL_HINT}", format_time(not_after.as_secs()))
         }
         rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. }) => {
-            format!("{certificate} is not valid until {}", day(not_before.as_secs()))
+            format!("{certificate} is not valid until {}", format_time(not_before.as_secs()))
         }
         rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            format!("the peer rejected this node's certificate because it has expired; {RENEW}")
+            format!("the peer rejected this node's certificate because it has expired; {RENEWAL_HINT}")
         }
         other => other.to_string(),
     }
 }
 
 /// Returns the reason why either side rejected the TLS handshake, or `None` if the connection simply broke.
-pub(super) fn refusal(error: &io::Error) -> Option<String> {
+pub(super) fn rejection_reason(error: &io::Error) -> Option<String> {
     let cause = error.get_ref()?.downcast_ref()?;
-    Some(in_words("the certificate in the peer's `peer.cert`", cause))
+    Some(describe_error("the certificate in the peer's `peer.cert`", cause))
 }

@@ -17,26 +17,26 @@ fn missing(what: &str) -> Status {
     Status::invalid_argument(format!("{what} is missing"))
 }
 
-pub(super) fn vote_to(vote: &Vote) -> peer::RaftVote {
+pub(super) fn encode_vote(vote: &Vote) -> peer::RaftVote {
     peer::RaftVote { term: vote.leader_id.term(), node: *vote.leader_id.node_id(), committed: vote.committed }
 }
 
-pub(super) fn vote_from(vote: Option<peer::RaftVote>) -> Result<Vote, Status> {
+pub(super) fn decode_vote(vote: Option<peer::RaftVote>) -> Result<Vote, Status> {
     let stored = vote.ok_or_else(|| missing("the vote"))?;
     let mut vote = Vote::new(stored.term, stored.node);
     vote.committed = stored.committed;
     Ok(vote)
 }
 
-pub(super) fn id_to(id: &LogId) -> peer::LogId {
+pub(super) fn encode_id(id: &LogId) -> peer::LogId {
     peer::LogId { term: id.leader_id.term, index: id.index }
 }
 
-pub(super) fn id_from(id: peer::LogId) -> LogId {
+pub(super) fn decode_id(id: peer::LogId) -> LogId {
     log_id(id.term, id.index)
 }
 
-fn membership_to(members: &Membership) -> peer::Membership {
+fn encode_membership(members: &Membership) -> peer::Membership {
     let configs = members.get_joint_config().iter();
     let nodes = members.nodes().map(|(&id, node)| peer::Member {
         id,
@@ -49,164 +49,168 @@ fn membership_to(members: &Membership) -> peer::Membership {
     }
 }
 
-pub(super) fn member_from(member: peer::Member) -> Result<(u64, Node), Status> {
+pub(super) fn decode_member(member: peer::Member) -> Result<(u64, Node), Status> {
     let store_uuid = member.store_uuid.try_into().map_err(|_| missing("a member's store UUID"))?;
     Ok((member.id, Node { addr: member.addr, store_uuid }))
 }
 
-fn membership_from(members: peer::Membership) -> Result<Membership, Status> {
+fn decode_membership(members: peer::Membership) -> Result<Membership, Status> {
     let configs = members.configs.into_iter().map(|config| config.voters.into_iter().collect::<BTreeSet<_>>());
-    let nodes = members.nodes.into_iter().map(member_from).collect::<Result<BTreeMap<_, _>, _>>()?;
+    let nodes = members.nodes.into_iter().map(decode_member).collect::<Result<BTreeMap<_, _>, _>>()?;
     Membership::new(configs.collect(), nodes).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-fn entry_to(entry: &Entry) -> peer::RaftEntry {
+fn encode_entry(entry: &Entry) -> peer::RaftEntry {
     let payload = match &entry.payload {
         EntryPayload::Blank => None,
         EntryPayload::Normal(Payload(bytes)) => Some(peer::raft_entry::Payload::Normal(bytes.clone())),
-        EntryPayload::Membership(members) => Some(peer::raft_entry::Payload::Membership(membership_to(members))),
+        EntryPayload::Membership(members) => Some(peer::raft_entry::Payload::Membership(encode_membership(members))),
     };
-    peer::RaftEntry { id: Some(id_to(&entry.log_id)), payload }
+    peer::RaftEntry { id: Some(encode_id(&entry.log_id)), payload }
 }
 
-fn entry_from(entry: peer::RaftEntry) -> Result<Entry, Status> {
+fn decode_entry(entry: peer::RaftEntry) -> Result<Entry, Status> {
     let payload = match entry.payload {
         None => EntryPayload::Blank,
         Some(peer::raft_entry::Payload::Normal(bytes)) => EntryPayload::Normal(Payload(bytes)),
-        Some(peer::raft_entry::Payload::Membership(members)) => EntryPayload::Membership(membership_from(members)?),
+        Some(peer::raft_entry::Payload::Membership(members)) => EntryPayload::Membership(decode_membership(members)?),
     };
-    Ok(Entry { log_id: id_from(entry.id.ok_or_else(|| missing("the ID of an entry"))?), payload })
+    Ok(Entry { log_id: decode_id(entry.id.ok_or_else(|| missing("the ID of an entry"))?), payload })
 }
 
-pub(super) fn append_to(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
+pub(super) fn encode_append(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
     peer::AppendRequest {
-        vote: Some(vote_to(&request.vote)),
-        prev: request.prev_log_id.as_ref().map(id_to),
-        entries: request.entries.iter().map(entry_to).collect(),
-        commit: request.leader_commit.as_ref().map(id_to),
+        vote: Some(encode_vote(&request.vote)),
+        prev: request.prev_log_id.as_ref().map(encode_id),
+        entries: request.entries.iter().map(encode_entry).collect(),
+        commit: request.leader_commit.as_ref().map(encode_id),
     }
 }
 
-pub(super) fn append_from(request: peer::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+pub(super) fn decode_append(request: peer::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     Ok(AppendEntriesRequest {
-        vote: vote_from(request.vote)?,
-        prev_log_id: request.prev.map(id_from),
-        entries: request.entries.into_iter().map(entry_from).collect::<Result<_, _>>()?,
-        leader_commit: request.commit.map(id_from),
+        vote: decode_vote(request.vote)?,
+        prev_log_id: request.prev.map(decode_id),
+        entries: request.entries.into_iter().map(decode_entry).collect::<Result<_, _>>()?,
+        leader_commit: request.commit.map(decode_id),
     })
 }
 
-pub(super) fn appended_to(result: &StreamAppendResult<TypeConfig>) -> peer::AppendResponse {
+pub(super) fn encode_append_response(result: &StreamAppendResult<TypeConfig>) -> peer::AppendResponse {
     use peer::append_response::Result as Wire;
     let result = match result {
-        Ok(last) => Wire::Stored(peer::Stored { last: last.as_ref().map(id_to) }),
-        Err(StreamAppendError::Conflict(id)) => Wire::Conflict(id_to(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Wire::Higher(vote_to(vote)),
+        Ok(last) => Wire::Stored(peer::Stored { last: last.as_ref().map(encode_id) }),
+        Err(StreamAppendError::Conflict(id)) => Wire::Conflict(encode_id(id)),
+        Err(StreamAppendError::HigherVote(vote)) => Wire::Higher(encode_vote(vote)),
     };
     peer::AppendResponse { result: Some(result) }
 }
 
-pub(super) fn appended_from(response: peer::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, Status> {
+pub(super) fn decode_append_response(response: peer::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, Status> {
     use peer::append_response::Result as Wire;
     Ok(match response.result.ok_or_else(|| missing("the result of the append request"))? {
-        Wire::Stored(stored) => Ok(stored.last.map(id_from)),
-        Wire::Conflict(id) => Err(StreamAppendError::Conflict(id_from(id))),
-        Wire::Higher(vote) => Err(StreamAppendError::HigherVote(vote_from(Some(vote))?)),
+        Wire::Stored(stored) => Ok(stored.last.map(decode_id)),
+        Wire::Conflict(id) => Err(StreamAppendError::Conflict(decode_id(id))),
+        Wire::Higher(vote) => Err(StreamAppendError::HigherVote(decode_vote(Some(vote))?)),
     })
 }
 
 /// Decodes the response to a heartbeat. A heartbeat has no entries, so `Stored` always means complete success.
-pub(super) fn beaten_from(response: peer::AppendResponse) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
-    Ok(match appended_from(response)? {
+pub(super) fn decode_heartbeat_response(
+    response: peer::AppendResponse,
+) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
+    Ok(match decode_append_response(response)? {
         Ok(_) => AppendEntriesResponse::Success,
         Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
         Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
     })
 }
 
-pub(super) fn ask_vote_to(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
+pub(super) fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
     peer::VoteRequest {
-        vote: Some(vote_to(&request.vote)),
-        last: request.last_log_id.as_ref().map(id_to),
+        vote: Some(encode_vote(&request.vote)),
+        last: request.last_log_id.as_ref().map(encode_id),
         transfer: request.leadership_transfer,
     }
 }
 
-pub(super) fn ask_vote_from(request: peer::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
-    let mut asked = VoteRequest::new(vote_from(request.vote)?, request.last.map(id_from));
+pub(super) fn decode_vote_request(request: peer::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
+    let mut asked = VoteRequest::new(decode_vote(request.vote)?, request.last.map(decode_id));
     asked.leadership_transfer = request.transfer;
     Ok(asked)
 }
 
-pub(super) fn voted_to(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
+pub(super) fn encode_vote_response(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
     peer::VoteResponse {
-        vote: Some(vote_to(&response.vote)),
+        vote: Some(encode_vote(&response.vote)),
         granted: response.vote_granted,
-        last: response.last_log_id.as_ref().map(id_to),
+        last: response.last_log_id.as_ref().map(encode_id),
     }
 }
 
-pub(super) fn voted_from(response: peer::VoteResponse) -> Result<VoteResponse<TypeConfig>, Status> {
-    Ok(VoteResponse::new(vote_from(response.vote)?, response.last.map(id_from), response.granted))
+pub(super) fn decode_vote_response(response: peer::VoteResponse) -> Result<VoteResponse<TypeConfig>, Status> {
+    Ok(VoteResponse::new(decode_vote(response.vote)?, response.last.map(decode_id), response.granted))
 }
 
-pub(super) fn head_to(vote: &Vote, meta: &SnapshotMeta, bytes: usize) -> peer::SnapshotHead {
+pub(super) fn encode_snapshot_head(vote: &Vote, meta: &SnapshotMeta, bytes: usize) -> peer::SnapshotHead {
     peer::SnapshotHead {
-        vote: Some(vote_to(vote)),
-        last: meta.last_log_id.as_ref().map(id_to),
-        membership_at: meta.last_membership.log_id().as_ref().map(id_to),
-        membership: Some(membership_to(meta.last_membership.membership())),
+        vote: Some(encode_vote(vote)),
+        last: meta.last_log_id.as_ref().map(encode_id),
+        membership_at: meta.last_membership.log_id().as_ref().map(encode_id),
+        membership: Some(encode_membership(meta.last_membership.membership())),
         bytes: bytes as u64,
     }
 }
 
-pub(super) fn head_from(head: peer::SnapshotHead) -> Result<(Vote, SnapshotMeta), Status> {
-    let members = membership_from(head.membership.ok_or_else(|| missing("the membership"))?)?;
+pub(super) fn decode_snapshot_head(head: peer::SnapshotHead) -> Result<(Vote, SnapshotMeta), Status> {
+    let members = decode_membership(head.membership.ok_or_else(|| missing("the membership"))?)?;
     let meta = SnapshotMeta {
-        last_log_id: head.last.map(id_from),
-        last_membership: StoredMembership::new(head.membership_at.map(id_from), members),
+        last_log_id: head.last.map(decode_id),
+        last_membership: StoredMembership::new(head.membership_at.map(decode_id), members),
     };
-    Ok((vote_from(head.vote)?, meta))
+    Ok((decode_vote(head.vote)?, meta))
 }
 
-pub(super) fn transfer_to(request: &TransferLeaderRequest<TypeConfig>) -> peer::TransferRequest {
+pub(super) fn encode_transfer(request: &TransferLeaderRequest<TypeConfig>) -> peer::TransferRequest {
     peer::TransferRequest {
-        from: Some(vote_to(request.from_leader())),
+        from: Some(encode_vote(request.from_leader())),
         to: *request.to_node_id(),
-        last: request.last_log_id().map(id_to),
+        last: request.last_log_id().map(encode_id),
     }
 }
 
-pub(super) fn transfer_from(request: peer::TransferRequest) -> Result<TransferLeaderRequest<TypeConfig>, Status> {
-    Ok(TransferLeaderRequest::new(vote_from(request.from)?, request.to, request.last.map(id_from)))
+pub(super) fn decode_transfer(request: peer::TransferRequest) -> Result<TransferLeaderRequest<TypeConfig>, Status> {
+    Ok(TransferLeaderRequest::new(decode_vote(request.from)?, request.to, request.last.map(decode_id)))
 }
 
-pub(super) fn transferred_to(response: &TransferLeaderResponse<TypeConfig>) -> peer::TransferResponse {
+pub(super) fn encode_transfer_response(response: &TransferLeaderResponse<TypeConfig>) -> peer::TransferResponse {
     match response {
         Ok(()) => peer::TransferResponse::default(),
         Err(TransferLeaderError::VoteChanged { expected, actual }) => peer::TransferResponse {
-            vote_expected: Some(vote_to(expected)),
-            vote_actual: Some(vote_to(actual)),
+            vote_expected: Some(encode_vote(expected)),
+            vote_actual: Some(encode_vote(actual)),
             log: None,
         },
         Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
-            let expected = expected.as_ref().map(id_to);
-            let actual = actual.as_ref().map(id_to);
+            let expected = expected.as_ref().map(encode_id);
+            let actual = actual.as_ref().map(encode_id);
             peer::TransferResponse { log: Some(peer::LogPosition { expected, actual }), ..Default::default() }
         }
     }
 }
 
-pub(super) fn transferred_from(response: peer::TransferResponse) -> Result<TransferLeaderResponse<TypeConfig>, Status> {
+pub(super) fn decode_transfer_response(
+    response: peer::TransferResponse,
+) -> Result<TransferLeaderResponse<TypeConfig>, Status> {
     if let Some(log) = response.log {
-        let expected = log.expected.map(id_from);
-        let actual = log.actual.map(id_from);
+        let expected = log.expected.map(decode_id);
+        let actual = log.actual.map(decode_id);
         return Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }));
     }
     if response.vote_expected.is_none() {
         return Ok(Ok(()));
     }
-    let expected = vote_from(response.vote_expected)?;
-    let actual = vote_from(response.vote_actual)?;
+    let expected = decode_vote(response.vote_expected)?;
+    let actual = decode_vote(response.vote_actual)?;
     Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
 }

@@ -16,7 +16,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-const NAME: &str = "acknowledged";
+const FILE_NAME: &str = "acknowledged";
 /// The size of the mark file, which contains the entry count, the term, and the CRC-32 of both.
 const BYTES: usize = 20;
 
@@ -29,7 +29,7 @@ pub(super) struct Progress {
 
 /// The record of what a store has acknowledged.
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct AckMark {
     file: File,
     state: Mutex<State>,
 }
@@ -44,17 +44,17 @@ struct State {
     entries_max: u64,
 }
 
-impl Mark {
+impl AckMark {
     /// Opens or creates the mark for a log with the given progress. An unreadable mark is treated as empty.
     pub(super) fn open(dir: &Path, log: Progress) -> io::Result<Self> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(dir.join(NAME))?;
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(dir.join(FILE_NAME))?;
         let mut bytes = [0; BYTES];
         let written = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes)).unwrap_or_default();
         Ok(Self { file, state: Mutex::new(State { log, written, entries_max: u64::MAX }) })
     }
 
     /// Returns a description of the acknowledged entries or vote that are missing from the log, if any.
-    pub(super) fn missing(&self) -> Option<String> {
+    pub(super) fn describe_missing(&self) -> Option<String> {
         let State { log, written, .. } = *self.state();
         if log.entries < written.entries {
             let last = log.entries;
@@ -72,7 +72,7 @@ impl Mark {
     }
 
     /// Records that the log has grown or has a newer vote. The writer calls this right after the write.
-    pub(super) fn grown(&self, log: Progress) {
+    pub(super) fn record_progress(&self, log: Progress) {
         let mut state = self.state();
         state.log = Progress { entries: state.log.entries.max(log.entries), term: state.log.term.max(log.term) };
     }
@@ -99,7 +99,7 @@ impl Mark {
     }
 
     /// Allows the mark to rise again once the truncation is durable.
-    pub(super) fn lowered(&self) {
+    pub(super) fn finish_lowering(&self) {
         self.state().entries_max = u64::MAX;
     }
 

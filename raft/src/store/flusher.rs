@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 
 use openraft::storage::IOFlushed;
 
-use super::ack_mark::{Mark, Progress};
+use super::ack_mark::{AckMark, Progress};
 use super::{open, record};
 use crate::fault::Fault;
 use crate::group::LatencyHook;
@@ -25,10 +25,10 @@ use base::clock;
 const DELETE_IDLE: usize = 256;
 const DELETE_BUSY: usize = 32;
 /// The number of syncs between two checks of `blobs/`.
-const BLOB_CHECK: u64 = 4096;
+const SYNCS_PER_BLOB_CHECK: u64 = 4096;
 
 /// The recipient of the notification that a write is durable.
-pub(crate) enum Done {
+pub(crate) enum SyncCallback {
     /// The openraft callback for an append.
     Openraft(IOFlushed<TypeConfig>),
     /// A caller that awaits the result.
@@ -66,14 +66,14 @@ enum Job {
 
 /// A write that is not durable yet.
 struct PendingWrite {
-    done: Done,
+    done: SyncCallback,
     since_us: u64,
 }
 
 impl Flusher {
     /// Starts the thread.
     pub(crate) fn spawn(
-        (db, file, mark): (sled::Db, File, Arc<Mark>),
+        (db, file, mark): (sled::Db, File, Arc<AckMark>),
         fault: Fault,
         stats: Arc<FsyncStats>,
         dir: &Path,
@@ -86,7 +86,7 @@ impl Flusher {
     }
 
     /// Requests that all writes applied so far be made durable.
-    pub(crate) fn sync(&self, done: Done) {
+    pub(crate) fn sync(&self, done: SyncCallback) {
         self.send(Job::Sync(PendingWrite { done, since_us: clock::boot_us() }));
     }
 
@@ -115,7 +115,7 @@ impl Drop for Flusher {
     }
 }
 
-impl Done {
+impl SyncCallback {
     fn complete(self, result: Result<(), String>) {
         let result = result.map_err(io::Error::other);
         match self {
@@ -129,7 +129,7 @@ impl Done {
 struct Worker {
     db: sled::Db,
     file: File,
-    mark: Arc<Mark>,
+    mark: Arc<AckMark>,
     fault: Fault,
     stats: Arc<FsyncStats>,
     dir: PathBuf,
@@ -194,10 +194,12 @@ impl Worker {
         if let Some(LatencyHook(hook)) = &self.stats.on_fsync {
             hook(took_us);
         }
-        if self.stats.count.fetch_add(1, Ordering::Relaxed).is_multiple_of(BLOB_CHECK) {
+        if self.stats.count.fetch_add(1, Ordering::Relaxed).is_multiple_of(SYNCS_PER_BLOB_CHECK) {
             open::alarm_on_blobs(&self.dir);
         }
-        flushed.map(|()| log).map_err(|error| self.fault.end(format!("syncing {} failed: {error}", self.dir.display())))
+        flushed
+            .map(|()| log)
+            .map_err(|error| self.fault.raise(format!("syncing {} failed: {error}", self.dir.display())))
     }
 
     /// Calls `sync_data` on sled's data file, which is the step that rule R3 adds.
@@ -235,7 +237,7 @@ impl Worker {
                 let _ = self.make_durable();
             }
             Err(error) => {
-                self.fault.end(format!("deleting purged entries in {} failed: {error}", self.dir.display()));
+                self.fault.raise(format!("deleting purged entries in {} failed: {error}", self.dir.display()));
             }
         }
     }

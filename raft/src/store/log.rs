@@ -7,7 +7,7 @@ use std::ops::{Bound, Range, RangeBounds};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use super::Store;
-use super::flusher::Done;
+use super::flusher::SyncCallback;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The maximum number of bytes in one read for replication, so that the entries fit in one message.
@@ -18,7 +18,7 @@ impl RaftLogReader<TypeConfig> for Store {
         &mut self,
         range: R,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.entries(named(&range), usize::MAX)
+        self.entries(to_half_open(&range), usize::MAX)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -34,7 +34,7 @@ impl RaftLogStorage<TypeConfig> for Store {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let (last_purged_log_id, last_log_id) = self.ends()?;
+        let (last_purged_log_id, last_log_id) = self.log_bounds()?;
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
@@ -51,7 +51,7 @@ impl RaftLogStorage<TypeConfig> for Store {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        Store::append(self, entries, Done::Openraft(callback))
+        Store::append(self, entries, SyncCallback::Openraft(callback))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
@@ -65,7 +65,7 @@ impl RaftLogStorage<TypeConfig> for Store {
 
 /// Converts any range bounds into a half-open range. No entry has the index `u64::MAX`, so the conversion excludes
 /// nothing.
-fn named(range: &impl RangeBounds<u64>) -> Range<u64> {
+fn to_half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(before) => before.saturating_add(1),

@@ -18,7 +18,7 @@ const SEGMENT_BYTES: usize = 8 << 20;
 /// its cache by size on disk, and uses several times as much memory.
 const CACHE_BYTES: u64 = 1 << 20;
 /// The time for which a store that this process has just closed may still hold its lock. Local; no network is involved.
-const CLOSING: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a store could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ impl OpenError {
         }
     }
 
-    pub(super) fn broken(path: &Path, error: CorruptRecord) -> Self {
+    pub(super) fn corrupt(path: &Path, error: CorruptRecord) -> Self {
         Self::Damaged { path: path.to_owned(), reason: error.to_string() }
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn open(dir: &Path) -> Result<(sled::Db, File), OpenError> {
     };
     prepare(dir).map_err(at(dir))?;
     let db = open_sled(dir)?;
-    let file = seal(dir).map_err(at(dir))?;
+    let file = sync_after_open(dir).map_err(at(dir))?;
     alarm_on_blobs(dir);
     Ok((db, file))
 }
@@ -80,7 +80,7 @@ fn prepare(dir: &Path) -> io::Result<()> {
         }
     }
     let conf = dir.join("conf");
-    if conf.exists() && !is_whole(&fs::read(&conf)?) {
+    if conf.exists() && !has_valid_checksum(&fs::read(&conf)?) {
         // Power was lost during the very first open. sled will write the same content again.
         fs::remove_file(&conf)?;
     }
@@ -94,7 +94,7 @@ fn prepare(dir: &Path) -> io::Result<()> {
 }
 
 /// Returns whether sled's configuration file ends with a valid CRC-32 of the preceding bytes.
-fn is_whole(conf: &[u8]) -> bool {
+fn has_valid_checksum(conf: &[u8]) -> bool {
     conf.split_last_chunk::<4>().is_some_and(|(body, crc)| crc32fast::hash(body) == u32::from_le_bytes(*crc))
 }
 
@@ -105,7 +105,7 @@ fn open_sled(dir: &Path) -> Result<sled::Db, OpenError> {
         .flush_every_ms(None)
         .segment_size(SEGMENT_BYTES)
         .cache_capacity(CACHE_BYTES);
-    let deadline = clock::boot() + CLOSING;
+    let deadline = clock::boot() + CLOSE_TIMEOUT;
     loop {
         // sled panics on some types of corruption. An error message is more useful to the operator.
         let opened = catch_unwind(AssertUnwindSafe(|| config.open())).map_err(|_| OpenError::Damaged {
@@ -125,7 +125,7 @@ fn open_sled(dir: &Path) -> Result<sled::Db, OpenError> {
 }
 
 /// Syncs the files and directory entries that sled wrote while opening, and returns a handle to the data file.
-fn seal(dir: &Path) -> io::Result<File> {
+fn sync_after_open(dir: &Path) -> io::Result<File> {
     File::open(dir.join("conf"))?.sync_all()?;
     let file = OpenOptions::new().read(true).write(true).open(dir.join("db"))?;
     file.sync_all()?;

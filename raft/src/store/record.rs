@@ -76,7 +76,7 @@ pub(crate) fn entry_key(index: u64) -> [u8; 9] {
 }
 
 /// Returns the log index that is encoded in an entry's key.
-pub(crate) fn index_of(key: &[u8]) -> Option<u64> {
+pub(crate) fn parse_index(key: &[u8]) -> Option<u64> {
     let rest = key.strip_prefix(&[ENTRY])?;
     Some(u64::from_be_bytes(rest.try_into().ok()?))
 }
@@ -86,18 +86,18 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     let (kind, payload) = match &entry.payload {
         EntryPayload::Blank => (KIND_BLANK, Vec::new()),
         EntryPayload::Normal(Payload(bytes)) => {
-            return seal(&entry_key(entry.log_id.index), KIND_NORMAL, &[&term_bytes(entry), bytes]);
+            return encode_record(&entry_key(entry.log_id.index), KIND_NORMAL, &[&term_bytes(entry), bytes]);
         }
         EntryPayload::Membership(members) => (KIND_MEMBERSHIP, encode_meta_body(&StoredMembers::from(members))),
     };
-    seal(&entry_key(entry.log_id.index), kind, &[&term_bytes(entry), &payload])
+    encode_record(&entry_key(entry.log_id.index), kind, &[&term_bytes(entry), &payload])
 }
 
 /// Decodes the entry that is stored under `key`.
 pub(crate) fn decode_entry(key: &[u8], record: &[u8]) -> Result<Entry, CorruptRecord> {
     let broken = |reason: &str| CorruptRecord::new(key, reason);
-    let index = index_of(key).ok_or_else(|| broken("has no index in its key"))?;
-    let (kind, body) = open(key, record)?;
+    let index = parse_index(key).ok_or_else(|| broken("has no index in its key"))?;
+    let (kind, body) = decode_record(key, record)?;
     let (term, payload) = body.split_first_chunk::<8>().ok_or_else(|| broken("is too short to contain a term"))?;
     let payload = match kind {
         KIND_BLANK => EntryPayload::Blank,
@@ -111,7 +111,7 @@ pub(crate) fn decode_entry(key: &[u8], record: &[u8]) -> Result<Entry, CorruptRe
 /// Encodes a vote.
 pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
     let stored = StoredVote { term: vote.leader_id.term(), node: *vote.leader_id.node_id(), committed: vote.committed };
-    seal(VOTE, KIND_META, &[&encode_meta_body(&stored)])
+    encode_record(VOTE, KIND_META, &[&encode_meta_body(&stored)])
 }
 
 /// Decodes a vote.
@@ -124,7 +124,7 @@ pub(crate) fn decode_vote(record: &[u8]) -> Result<Vote, CorruptRecord> {
 
 /// Encodes the ID of the last purged entry.
 pub(crate) fn encode_purged(id: &LogId) -> Vec<u8> {
-    seal(PURGED, KIND_META, &[&encode_meta_body(&StoredId::from(id))])
+    encode_record(PURGED, KIND_META, &[&encode_meta_body(&StoredId::from(id))])
 }
 
 /// Decodes the ID of the last purged entry.
@@ -134,12 +134,12 @@ pub(crate) fn decode_purged(record: &[u8]) -> Result<LogId, CorruptRecord> {
 
 /// Encodes the store's UUID.
 pub(crate) fn encode_uuid(uuid: [u8; 16]) -> Vec<u8> {
-    seal(UUID, KIND_META, &[&uuid])
+    encode_record(UUID, KIND_META, &[&uuid])
 }
 
 /// Decodes the store's UUID.
 pub(crate) fn decode_uuid(record: &[u8]) -> Result<[u8; 16], CorruptRecord> {
-    let (_, body) = open(UUID, record)?;
+    let (_, body) = decode_record(UUID, record)?;
     body.try_into().map_err(|_| CorruptRecord::new(UUID, "is not 16 bytes long"))
 }
 
@@ -159,7 +159,7 @@ pub(crate) fn decode_meta_body<T: bincode::Decode<()>>(key: &[u8], body: &[u8]) 
 }
 
 fn decode_meta<T: bincode::Decode<()>>(key: &[u8], record: &[u8]) -> Result<T, CorruptRecord> {
-    match open(key, record)? {
+    match decode_record(key, record)? {
         (KIND_META, body) => decode_meta_body(key, body),
         (other, _) => Err(CorruptRecord::new(key, &format!("has the unknown type {other}"))),
     }
@@ -169,7 +169,7 @@ fn term_bytes(entry: &Entry) -> [u8; 8] {
     entry.log_id.leader_id.term.to_le_bytes()
 }
 
-fn seal(key: &[u8], kind: u8, parts: &[&[u8]]) -> Vec<u8> {
+fn encode_record(key: &[u8], kind: u8, parts: &[&[u8]]) -> Vec<u8> {
     let mut record = Vec::with_capacity(HEADER + parts.iter().map(|part| part.len()).sum::<usize>());
     record.extend_from_slice(&[VERSION, kind, 0, 0, 0, 0]);
     for part in parts {
@@ -180,7 +180,7 @@ fn seal(key: &[u8], kind: u8, parts: &[&[u8]]) -> Vec<u8> {
     record
 }
 
-fn open<'a>(key: &[u8], record: &'a [u8]) -> Result<(u8, &'a [u8]), CorruptRecord> {
+fn decode_record<'a>(key: &[u8], record: &'a [u8]) -> Result<(u8, &'a [u8]), CorruptRecord> {
     let (header, body) = record
         .split_first_chunk::<HEADER>()
         .ok_or_else(|| CorruptRecord::new(key, "is too short to contain a header"))?;
@@ -207,7 +207,7 @@ fn checksum(key: &[u8], kind: u8, body: &[u8]) -> u32 {
 
 impl CorruptRecord {
     fn new(key: &[u8], reason: &str) -> Self {
-        let key = match index_of(key) {
+        let key = match parse_index(key) {
             Some(index) => format!("of entry {index}"),
             None => String::from_utf8_lossy(key).into_owned(),
         };

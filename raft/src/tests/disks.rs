@@ -9,8 +9,8 @@ use openraft::EntryPayload;
 
 use super::quick;
 use crate::fault::Fault;
-use crate::group::{ProposeError, StartError};
-use crate::store::flusher::{Done, FsyncStats};
+use crate::group::{ConsensusError, StartError};
+use crate::store::flusher::{FsyncStats, SyncCallback};
 use crate::store::{MAX_PAYLOAD_BYTES, Store};
 use crate::types::{Entry, Payload, Vote, log_id};
 
@@ -24,7 +24,7 @@ pub(super) fn entry(term: u64, index: u64, payload: Vec<u8>) -> Entry {
 
 pub(super) async fn append(store: &Store, entries: impl IntoIterator<Item = Entry>) -> std::io::Result<()> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    store.append(entries, Done::Waiter(sender))?;
+    store.append(entries, SyncCallback::Waiter(sender))?;
     receiver.await.unwrap()
 }
 
@@ -48,7 +48,7 @@ async fn reopening_keeps_entries_and_vote_and_purge_watermark() {
     }
     let store = open(dir.path());
     assert_eq!(store.vote().unwrap(), Some(vote));
-    assert_eq!(store.ends().unwrap(), (Some(log_id(7, 1_500)), Some(log_id(7, 1_990))));
+    assert_eq!(store.log_bounds().unwrap(), (Some(log_id(7, 1_500)), Some(log_id(7, 1_990))));
     let kept = store.entries(0..u64::MAX, usize::MAX).unwrap();
     assert_eq!(kept, (1_501..=1_990).map(|index| entry(7, index, vec![index as u8; 100])).collect::<Vec<_>>());
 }
@@ -59,7 +59,7 @@ async fn an_emptied_log_continues_after_its_watermark() {
     let store = open(dir.path());
     append(&store, (0..10).map(|index| entry(1, index, vec![]))).await.unwrap();
     store.purge(&log_id(2, 20)).await.unwrap();
-    assert_eq!(store.ends().unwrap(), (Some(log_id(2, 20)), Some(log_id(2, 20))));
+    assert_eq!(store.log_bounds().unwrap(), (Some(log_id(2, 20)), Some(log_id(2, 20))));
     append(&store, [entry(2, 21, vec![1])]).await.unwrap();
     drop(store);
     assert_eq!(indexes(&open(dir.path())), [21]);
@@ -101,13 +101,13 @@ async fn a_failing_disk_stops_the_node_and_acknowledges_nothing() {
     let group = super::start(quick(dir.path())).await.unwrap();
     group.propose(b"kept".to_vec()).await.unwrap();
     group.fault().syncs_fail.store(true, Ordering::Relaxed);
-    assert_eq!(group.propose(b"lost".to_vec()).await, Err(ProposeError::Indeterminate));
+    assert_eq!(group.propose(b"lost".to_vec()).await, Err(ConsensusError::Indeterminate));
     let message = group.fatal().wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(message.contains("simulated disk failure"), "{message}");
     group.leadership().wait_for(|now| !now.is_leader).await.unwrap();
     // The node stays stopped even if the disk recovers, because it is unknown what the failed sync lost.
     group.fault().syncs_fail.store(false, Ordering::Relaxed);
-    assert_eq!(group.propose(b"more".to_vec()).await, Err(ProposeError::Stopped(message)));
+    assert_eq!(group.propose(b"more".to_vec()).await, Err(ConsensusError::Stopped(message)));
     group.shutdown().await;
 }
 
@@ -195,7 +195,7 @@ async fn a_log_missing_acknowledged_entries_is_corrupt() {
         append(&store, (10..20).map(|index| entry(1, index, vec![1]))).await.unwrap();
         store.truncate_after(Some(14)).await.unwrap();
     }
-    assert_eq!(open(&store).ends().unwrap().1, Some(log_id(1, 14)), "a log that was cut on purpose is whole");
+    assert_eq!(open(&store).log_bounds().unwrap().1, Some(log_id(1, 14)), "a log that was cut on purpose is whole");
     // Combine the current mark with an earlier, shorter copy of the same store.
     fs::copy(store.join("acknowledged"), earlier.join("acknowledged")).unwrap();
     let refused = Store::open(&earlier, Fault::new(), Arc::new(FsyncStats::default())).unwrap_err().to_string();

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::quick;
-use crate::group::ProposeError;
+use crate::group::ConsensusError;
 
 const CHILD_DIR: &str = "RAFT_FULL_DISK_DIR";
 /// The file size limit, in blocks of 512 or 1024 bytes depending on the shell. It fits sled's first 8 MiB segment, but
@@ -29,7 +29,7 @@ async fn fill(dir: &Path) {
             Err(error) => break error,
         }
     };
-    assert_eq!(error, ProposeError::Indeterminate);
+    assert_eq!(error, ConsensusError::Indeterminate);
     let message = group.fatal().wait_for(Option::is_some).await.unwrap().clone().unwrap();
     fs::write(dir.join("seen"), format!("{acknowledged} {message}")).unwrap();
     // Exit without a clean shutdown, because the disk is still full.

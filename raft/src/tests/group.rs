@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::{Tape, quick};
-use crate::group::{Group, LatencyHook, ProposeError, Settings, StartError};
+use crate::group::{ConsensusError, Group, LatencyHook, Settings, StartError};
 use crate::store::MAX_PAYLOAD_BYTES;
 
 async fn start(settings: Settings) -> Group<Tape> {
@@ -107,7 +107,7 @@ async fn an_entry_of_64_kib_is_kept_and_a_longer_one_is_rejected() {
     let refused = group.propose(vec![0; MAX_PAYLOAD_BYTES + 1]).await;
     let bytes = MAX_PAYLOAD_BYTES + 1;
     let limit = MAX_PAYLOAD_BYTES;
-    assert_eq!(refused, Err(ProposeError::TooLarge { bytes, limit }));
+    assert_eq!(refused, Err(ConsensusError::TooLarge { bytes, limit }));
     group.propose(b"goes on".to_vec()).await.unwrap();
     group.shutdown().await;
     assert_eq!(std::fs::read_dir(dir.path().join("raft/blobs")).unwrap().count(), 0, "nothing went to blobs");
@@ -122,10 +122,10 @@ async fn a_halted_state_machine_stops_the_node_and_reports_why() {
         let dir = tempfile::tempdir().unwrap();
         let group = start(quick(dir.path())).await;
         let mut fatal = group.fatal();
-        assert_eq!(group.propose(word.into()).await, Err(ProposeError::Indeterminate));
+        assert_eq!(group.propose(word.into()).await, Err(ConsensusError::Indeterminate));
         let message = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
         assert!(message.contains(reason), "{message}");
-        assert_eq!(group.propose(b"more".to_vec()).await, Err(ProposeError::Stopped(message)));
+        assert_eq!(group.propose(b"more".to_vec()).await, Err(ConsensusError::Stopped(message)));
         group.leadership().wait_for(|now| !now.is_leader).await.unwrap();
         group.shutdown().await;
         // The entry is permanently in the log, so a restart fails at the same entry.
@@ -168,7 +168,7 @@ async fn a_shutdown_is_not_a_fault_and_releases_the_directory() {
     let fatal = group.fatal();
     group.shutdown().await;
     assert_eq!(*fatal.borrow(), None);
-    assert_eq!(group.propose(vec![1]).await, Err(ProposeError::Stopped("the node was shut down".to_owned())));
+    assert_eq!(group.propose(vec![1]).await, Err(ConsensusError::Stopped("the node was shut down".to_owned())));
     start(quick(dir.path())).await.shutdown().await;
 }
 
@@ -178,7 +178,7 @@ async fn a_shutdown_is_not_a_fault_and_releases_the_directory() {
 async fn a_consensus_panic_stops_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
-    group.break_off().await;
+    group.inject_panic().await;
     let mut fatal = group.fatal();
     let reason = tokio::time::timeout(Duration::from_secs(20), fatal.wait_for(Option::is_some)).await.unwrap().unwrap();
     assert_eq!(reason.as_deref(), Some("Raft stopped unexpectedly"));

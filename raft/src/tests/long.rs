@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ledger::entry::{Contact, End, LeaseId, Op, Outcome, Reply, Report};
+use ledger::entry::{LeaseId, NodeMessage, Op, Outcome, Reply, Report, ReservationEnd};
 use ledger::model::{Incarnation, NodeId, PoolLimits, Spend, Windows};
-use ledger::time::Boot;
+use ledger::time::BootTime;
 
 use super::cluster::{free_addresses, settings};
 use super::upgrade::start_with;
@@ -65,11 +65,12 @@ async fn a_report_of_any_length_is_applied() {
     let up = Op::NodeUp { node: NodeId(1), boot_id: "boot".into(), life: 1 };
     let outcomes = propose(&leader, vec![up]).await;
     let [Outcome::Up(incarnation)] = outcomes[..] else { panic!("{outcomes:?}") };
-    let ends: Vec<End> = (0..30_000).map(|seq| End { seq, used: Some(Spend::tokens(seq)), requests: 0 }).collect();
+    let ends: Vec<ReservationEnd> =
+        (0..30_000).map(|seq| ReservationEnd { seq, used: Some(Spend::tokens(seq)), requests: 0 }).collect();
     let before = leader.group().applied_index();
     leader.contact(contact(incarnation, Report { ends, low: 30_000, ..Report::default() }));
     let answered = async {
-        while !heard.lock().unwrap().iter().any(|reply| reply.answers_to == Some((1, Boot(1)))) {
+        while !heard.lock().unwrap().iter().any(|reply| reply.answers_to == Some((1, BootTime(1)))) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -79,12 +80,12 @@ async fn a_report_of_any_length_is_applied() {
     leader.group().shutdown().await;
 }
 
-fn contact(incarnation: Incarnation, report: Report) -> Contact {
+fn contact(incarnation: Incarnation, report: Report) -> NodeMessage {
     let who = LeaseId { node: NodeId(1), incarnation, epoch: ledger::model::Epoch(1) };
-    Contact {
+    NodeMessage {
         who,
         number: 1,
-        sent: Boot(1),
+        sent: BootTime(1),
         windows: Windows::default(),
         report,
         queued: Vec::new(),

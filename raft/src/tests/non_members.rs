@@ -17,7 +17,7 @@ use crate::group::Group;
 const SOON: Duration = Duration::from_secs(20);
 
 /// A single-node cluster with a peer listener, and a node from another cluster.
-struct Scene {
+struct Fixture {
     one: Group<Tape>,
     stranger: Group<Tape>,
     address: String,
@@ -25,7 +25,7 @@ struct Scene {
     _dir: tempfile::TempDir,
 }
 
-impl Scene {
+impl Fixture {
     async fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let addresses = free_addresses::<2>();
@@ -39,7 +39,7 @@ impl Scene {
     }
 
     async fn channel(&self) -> Channel {
-        self.stranger.dial().now(1, &self.address).await.unwrap()
+        self.stranger.dial().connect(1, &self.address).await.unwrap()
     }
 
     /// Builds a request with the stranger's credentials, with one metadata field overridden.
@@ -64,14 +64,14 @@ impl Scene {
     /// Waits until a rejection reason that contains `part` is logged, and returns the number of matching reasons. Each
     /// reason is one log line.
     async fn noted(&self, part: &str) -> usize {
-        let of_it = || self.one.dial().pass.noted().iter().filter(|why| why.contains(part)).count();
+        let of_it = || self.one.dial().pass.logged_rejections().iter().filter(|why| why.contains(part)).count();
         let there = async {
             while of_it() == 0 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
         let noted = tokio::time::timeout(SOON, there).await;
-        assert!(noted.is_ok(), "nothing of `{part}` in {:?}", self.one.dial().pass.noted());
+        assert!(noted.is_ok(), "nothing of `{part}` in {:?}", self.one.dial().pass.logged_rejections());
         of_it()
     }
 
@@ -87,7 +87,7 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn noise_at_the_listener_is_logged_once_and_changes_nothing() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     for _ in 0..3 {
         let mut huge = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00".to_vec();
         // This is the header of a 16 MiB frame. Nodes neither send nor accept frames larger than 16 KiB.
@@ -100,15 +100,15 @@ async fn noise_at_the_listener_is_logged_once_and_changes_nothing() {
             let _ = tokio::io::AsyncReadExt::read_to_end(&mut socket, &mut Vec::new()).await;
         }
     }
-    assert_eq!(scene.noted("127.0.0.1: ").await, scene.one.dial().pass.noted().len());
-    let noted = scene.one.dial().pass.noted();
+    assert_eq!(scene.noted("127.0.0.1: ").await, scene.one.dial().pass.logged_rejections().len());
+    let noted = scene.one.dial().pass.logged_rejections();
     assert_eq!(noted.len(), 2, "no HTTP/2, and a frame that is too large: {noted:?}");
     scene.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_without_a_members_credentials_is_rejected() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let ours = scene.ours();
     for _ in 0..3 {
         for (field, value, why) in [
@@ -129,10 +129,10 @@ async fn a_request_without_a_members_credentials_is_rejected() {
     assert_eq!(scene.noted("the request is missing").await, 1);
     // The rejected node remembers the reason until it receives a successful response.
     let dial = scene.stranger.dial();
-    dial.heed_answer(1, Err::<(), Status>(scene.ask("tokligence-version", "2").await));
-    assert_eq!(dial.refusal(1).unwrap(), "the peer uses protocol version 2, but this node uses version 1");
-    dial.heed_answer(1, Ok(()));
-    assert_eq!(dial.refusal(1), None);
+    dial.handle_response(1, Err::<(), Status>(scene.ask("tokligence-version", "2").await));
+    assert_eq!(dial.rejection(1).unwrap(), "the peer uses protocol version 2, but this node uses version 1");
+    dial.handle_response(1, Ok(()));
+    assert_eq!(dial.rejection(1), None);
     // The same request succeeds with the correct cluster ID.
     let mut members = MembersClient::new(scene.channel().await);
     let status =
@@ -143,7 +143,7 @@ async fn a_request_without_a_members_credentials_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_term_a_huge_message_and_an_unknown_method_change_nothing() {
-    let scene = Scene::new().await;
+    let scene = Fixture::new().await;
     let ours = scene.ours();
     for _ in 0..3 {
         let mut raft = RaftClient::new(scene.channel().await).max_encoding_message_size(64 << 20);

@@ -9,7 +9,7 @@ use ledger::state::State;
 
 use super::cluster::{free_addresses, settings};
 use crate::group::{Group, Settings};
-use crate::history::{PastUnavailable, What};
+use crate::history::{EventPayload, HistoryError};
 use crate::leader::Leader;
 use crate::replica::Replica;
 
@@ -61,15 +61,15 @@ async fn a_replay_from_any_retained_snapshot_gives_every_nodes_digest() {
     for (member, standing) in nodes[0].group().survey().await {
         for (index, digest) in standing.unwrap_or_else(|| panic!("{member:?} is silent")).marks {
             for node in &nodes {
-                match node.group().at(index).await {
+                match node.group().state_at(index).await {
                     Ok(past) => {
                         assert_eq!(past.digest().0, digest, "at {index}, by node {}", node.group().identity().node_id);
                         snapshots.insert(past.snapshot);
                         compared += 1;
                     }
-                    Err(PastUnavailable::Purged { lowest, .. }) => assert!(index < lowest),
+                    Err(HistoryError::Purged { lowest, .. }) => assert!(index < lowest),
                     // One node can lag slightly behind another.
-                    Err(PastUnavailable::ToCome { applied, .. }) => assert!(index > applied),
+                    Err(HistoryError::ToCome { applied, .. }) => assert!(index > applied),
                     Err(error) => panic!("{error}"),
                 }
             }
@@ -85,39 +85,39 @@ async fn a_purged_index_is_rejected_with_the_lowest_available_index() {
     let nodes = three(dir.path(), 10).await;
     grow(&nodes, 20).await;
     // While nothing is purged, the replay starts from the first entry.
-    let first = nodes[0].group().at(15).await.unwrap();
-    assert_eq!((first.snapshot, first.state().at().index), (None, 15));
+    let first = nodes[0].group().state_at(15).await.unwrap();
+    assert_eq!((first.snapshot, first.state().last_applied().index), (None, 15));
     grow(&nodes, 200).await;
     let group = nodes[0].group();
     // The purge after the last snapshot might still be running, so the lowest index that was just reported can be gone
     // too.
     let lowest = loop {
-        let Err(PastUnavailable::Purged { asked: 15, lowest }) = group.at(15).await else {
+        let Err(HistoryError::Purged { asked: 15, lowest }) = group.state_at(15).await else {
             panic!("entry 15 is purged")
         };
-        match group.at(lowest).await {
+        match group.state_at(lowest).await {
             Ok(_) => break lowest,
-            Err(PastUnavailable::Purged { lowest: now, .. }) => assert!(now > lowest),
+            Err(HistoryError::Purged { lowest: now, .. }) => assert!(now > lowest),
             Err(error) => panic!("{error}"),
         }
     };
     assert!(lowest > 15);
-    assert!(matches!(group.at(lowest - 1).await, Err(PastUnavailable::Purged { .. })));
-    assert!(matches!(group.at(9_999).await, Err(PastUnavailable::ToCome { .. })));
+    assert!(matches!(group.state_at(lowest - 1).await, Err(HistoryError::Purged { .. })));
+    assert!(matches!(group.state_at(9_999).await, Err(HistoryError::ToCome { .. })));
 
     // Events are available as far back as the log itself.
     let (lowest, events) = loop {
-        let Err(PastUnavailable::Purged { lowest, .. }) = group.events(1, 10, SOON).await else {
+        let Err(HistoryError::Purged { lowest, .. }) = group.events(1, 10, SOON).await else {
             panic!("entry 1 is purged")
         };
         match group.events(lowest, 10, SOON).await {
             Ok(events) => break (lowest, events),
-            Err(PastUnavailable::Purged { lowest: now, .. }) => assert!(now > lowest),
+            Err(HistoryError::Purged { lowest: now, .. }) => assert!(now > lowest),
             Err(error) => panic!("{error}"),
         }
     };
     assert_eq!(events.iter().map(|event| event.index).collect::<Vec<_>>(), (lowest..lowest + 10).collect::<Vec<_>>());
-    assert!(events.iter().any(|event| matches!(&event.what, What::Ops(entry) if !entry.ops.is_empty())));
+    assert!(events.iter().any(|event| matches!(&event.what, EventPayload::Ops(entry) if !entry.ops.is_empty())));
     let next = group.applied_index() + 1;
     let (event, proposed) = tokio::join!(group.events(next, 10, SOON), nodes[1].propose(vec![Op::Checkpoint]));
     proposed.unwrap();

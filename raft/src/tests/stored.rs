@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use openraft::EntryPayload;
-use support::Stored;
+use support::StorageFixture;
 
 use crate::backup::Backup;
 use crate::fault::Fault;
@@ -17,8 +17,8 @@ use crate::state_machine::Machine;
 use crate::store::Store;
 
 /// Calls `look` with a copy of each stored data directory.
-fn each(look: impl Fn(&Stored, &Path)) {
-    for stored in Stored::all().unwrap() {
+fn each(look: impl Fn(&StorageFixture, &Path)) {
+    for stored in StorageFixture::all().unwrap() {
         let dir = tempfile::tempdir().unwrap();
         stored.unpack(dir.path()).unwrap();
         look(&stored, dir.path());

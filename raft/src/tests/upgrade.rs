@@ -11,7 +11,7 @@ use super::cluster::{free_addresses, settings};
 use crate::group::{Group, Settings, StartError};
 use crate::leader::{Leader, OnReply};
 use crate::replica::Replica;
-use crate::upgrade::NotFinalized;
+use crate::upgrade::FinalizeError;
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -22,7 +22,7 @@ async fn start(dir: &Path, id: u64, addresses: &[SocketAddr], members: &[u64], l
 /// Starts a node and its leader loop, simulating a build with the given feature level.
 pub(super) async fn start_with(settings: Settings, level: u32, on_reply: OnReply) -> Leader {
     for _ in 0..250 {
-        match Group::start(settings.clone(), Replica::of_level(level)).await {
+        match Group::start(settings.clone(), Replica::with_level(level)).await {
             // A child process of another test might briefly hold the lock.
             Err(StartError::AlreadyRunning { .. }) => tokio::time::sleep(Duration::from_millis(20)).await,
             group => {
@@ -35,15 +35,15 @@ pub(super) async fn start_with(settings: Settings, level: u32, on_reply: OnReply
 }
 
 /// Finalizes the upgrade, retrying until there is a leader and every member responds.
-async fn finalize(leader: &Leader) -> Result<u32, NotFinalized> {
+async fn finalize(leader: &Leader) -> Result<u32, FinalizeError> {
     let finalized = async {
         loop {
             match leader.finalize().await {
-                Err(NotFinalized::Silent(_) | NotFinalized::Unproposed(_)) => {
+                Err(FinalizeError::Silent(_) | FinalizeError::Unproposed(_)) => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 // The member list is empty until the first leader is elected.
-                Err(NotFinalized::Nothing { node: 0, .. }) => tokio::time::sleep(Duration::from_millis(20)).await,
+                Err(FinalizeError::Nothing { node: 0, .. }) => tokio::time::sleep(Duration::from_millis(20)).await,
                 decided => return decided,
             }
         }
@@ -59,9 +59,9 @@ async fn a_cluster_raises_its_level_only_when_every_build_supports_it() {
     let one = start(dir.path(), 1, &addresses, &all, 5).await;
     let two = start(dir.path(), 2, &addresses, &all, 5).await;
     let old = start(dir.path(), 3, &addresses, &all, 1).await;
-    assert_eq!(finalize(&one).await, Err(NotFinalized::Nothing { level: 1, node: 3 }));
+    assert_eq!(finalize(&one).await, Err(FinalizeError::Nothing { level: 1, node: 3 }));
     old.group().shutdown().await;
-    assert_eq!(one.finalize().await, Err(NotFinalized::Silent(3)));
+    assert_eq!(one.finalize().await, Err(FinalizeError::Silent(3)));
     drop(old);
 
     let three = start(dir.path(), 3, &addresses, &all, 6).await;

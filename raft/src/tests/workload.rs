@@ -21,7 +21,7 @@ use super::{Tape, quick};
 use crate::fault::Fault;
 use crate::group::{Group, Settings};
 use crate::store::Store;
-use crate::store::flusher::{Done, FsyncStats};
+use crate::store::flusher::{FsyncStats, SyncCallback};
 use crate::types::{Entry, Payload, Vote, log_id};
 
 /// The name of the notes file in the data directory.
@@ -103,7 +103,7 @@ impl Load for StoreLoad {
         block_on(async {
             let notes = OpenOptions::new().create(true).append(true).open(dir.join(NOTES)).unwrap();
             let store = Store::open(&dir.join(STORE), Fault::new(), Arc::new(FsyncStats::default())).unwrap();
-            let last = store.ends().unwrap().1.unwrap_or(log_id(0, 0));
+            let last = store.log_bounds().unwrap().1.unwrap_or(log_id(0, 0));
             let vote = store.vote().unwrap().map_or(0, |vote| vote.leader_id.voted_for);
             let term = last.leader_id.term + 1;
             let next = last.index + 1;
@@ -162,7 +162,7 @@ impl Worker {
             }
             9..12 => {
                 self.drain(0).await;
-                let (_, last) = self.store.ends().unwrap();
+                let (_, last) = self.store.log_bounds().unwrap();
                 let first = self.store.entries(0..u64::MAX, 0).unwrap().first().map(|entry| entry.log_id.index);
                 let (Some(last), Some(first)) = (last, first) else { return };
                 let after = (last.index - self.dice.roll(10).min(last.index)).max(first);
@@ -178,7 +178,7 @@ impl Worker {
                 let entries: Vec<Entry> =
                     (first..=last).map(|index| entry(self.term, index, payload(self.term, index))).collect();
                 let (sender, receiver) = oneshot::channel();
-                self.store.append(entries, Done::Waiter(sender)).unwrap();
+                self.store.append(entries, SyncCallback::Waiter(sender)).unwrap();
                 self.open.push((first, last, receiver));
                 self.next = last + 1;
                 self.drain(3).await;

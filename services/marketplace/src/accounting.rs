@@ -1,6 +1,6 @@
 //! Double-entry accounting in integer nanodollars. An account's balance is the sum of its entries.
 
-use crate::api_error::{Refusal, answer, invalid, not_found, read, word};
+use crate::api_error::{ApiError, invalid, json_response, not_found, read, validate_text};
 use crate::app::Market;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -9,23 +9,23 @@ use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
-use store::db::Change;
+use store::db::DbTransaction;
 use store::db::sql::sql;
 
 /// The account that receives the marketplace's commission.
 pub(crate) const MARKETPLACE: &str = "marketplace";
 
 /// The external account from which credits come and to which payouts go.
-const OUTSIDE: &str = "outside";
+const EXTERNAL_ACCOUNT: &str = "outside";
 
 /// Writes the entries of one transaction, which `reason` identifies. The entries must sum to zero.
-pub(crate) async fn enter(
-    change: &mut Change,
+pub(crate) async fn post_entries(
+    change: &mut DbTransaction,
     reason: &str,
     note: &str,
     entries: &[(&str, i64)],
     now_us: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     assert_eq!(entries.iter().map(|(_, nano)| nano).sum::<i64>(), 0, "entries of {reason} sum to zero");
     for &(account, nano) in entries {
         let text = "INSERT INTO entries (reason, account, nano_usd, note, at_us) VALUES ($1, $2, $3, $4, $5)";
@@ -44,19 +44,27 @@ struct Payment {
 }
 
 /// Handles `POST /admin/credit`, which records a payment from an account's owner.
-pub(crate) async fn credit(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
+pub(crate) async fn credit(
+    State(market): State<Market>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, ApiError> {
     pay(&market, &headers, &body, 1).await
 }
 
 /// Handles `POST /admin/payout`, which records a payment to an account's owner.
-pub(crate) async fn payout(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
+pub(crate) async fn payout(
+    State(market): State<Market>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, ApiError> {
     pay(&market, &headers, &body, -1).await
 }
 
-async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> Result<Response, Refusal> {
+async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> Result<Response, ApiError> {
     market.admin(headers).await?;
     let Payment { user_id, usd, reference } = read(body)?;
-    let reference = word("reference", &reference, 200)?;
+    let reference = validate_text("reference", &reference, 200)?;
     if !(usd > 0.0 && usd <= 1e9) {
         return Err(invalid("`usd` must be greater than 0."));
     }
@@ -66,7 +74,7 @@ async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> R
     let text =
         "UPDATE users SET balance = balance + $1 WHERE id = $2 AND proven_us IS NOT NULL AND balance - held + $1 >= 0";
     if change.run(sql(text).bind(nano).bind(&*user_id)).await? == 0 {
-        let there = market.database.first(sql("SELECT id FROM users WHERE id = $1").bind(&*user_id)).await?;
+        let there = market.database.fetch_optional(sql("SELECT id FROM users WHERE id = $1").bind(&*user_id)).await?;
         return Err(if there.is_some() {
             invalid("The amount in `usd` exceeds the account's balance.")
         } else {
@@ -74,42 +82,42 @@ async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> R
         });
     }
     let reason = format!("payment:{reference}");
-    if change.first(sql("SELECT reason FROM entries WHERE reason = $1").bind(&*reason)).await?.is_some() {
+    if change.fetch_optional(sql("SELECT reason FROM entries WHERE reason = $1").bind(&*reason)).await?.is_some() {
         return Err(invalid(format!("A transaction with the reference \"{reference}\" has already been recorded.")));
     }
-    enter(
+    post_entries(
         &mut change,
         &reason,
         if sign > 0 { "credit" } else { "payout" },
-        &[(&user_id, nano), (OUTSIDE, -nano)],
+        &[(&user_id, nano), (EXTERNAL_ACCOUNT, -nano)],
         now_us,
     )
     .await?;
     change.commit().await?;
-    Ok(answer(StatusCode::OK, &json!({ "user_id": user_id, "nano_usd": nano, "reference": reference })))
+    Ok(json_response(StatusCode::OK, &json!({ "user_id": user_id, "nano_usd": nano, "reference": reference })))
 }
 
 /// Handles `GET /admin/books`, which audits the accounts.
 ///
 /// The response contains the sum of all entries, which should be zero. It also lists the accounts whose balance does
 /// not match their entries, of which there should be none.
-pub(crate) async fn check(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn check(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
     let text = "SELECT CAST(coalesce(sum(nano_usd), 0) AS BIGINT) AS total, count(*) AS entries, \
                 CAST(coalesce(sum(CASE WHEN account = $1 THEN nano_usd ELSE 0 END), 0) AS BIGINT) AS commission FROM entries";
     let sums = market
         .database
-        .first(sql(text).bind(MARKETPLACE))
+        .fetch_optional(sql(text).bind(MARKETPLACE))
         .await?
         .ok_or_else(|| not_found("The marketplace's own account"))?;
     let text = "SELECT u.id FROM users u LEFT JOIN (SELECT account, sum(nano_usd) AS nano FROM entries GROUP BY account) e ON e.account = u.id \
                 WHERE u.balance <> coalesce(e.nano, 0) OR u.held < 0 OR u.held > u.balance LIMIT 100";
-    let wrong = market.database.all(sql(text)).await?;
+    let wrong = market.database.fetch_all(sql(text)).await?;
     let wrong = wrong.iter().map(|row| row.text("id")).collect::<Result<Vec<_>, _>>()?;
-    Ok(answer(
+    Ok(json_response(
         StatusCode::OK,
         &json!({
-            "entries": sums.whole("entries")?, "sum_nano_usd": sums.signed("total")?,
+            "entries": sums.unsigned("entries")?, "sum_nano_usd": sums.signed("total")?,
             "commission_nano_usd": sums.signed("commission")?, "wrong_accounts": wrong,
         }),
     ))

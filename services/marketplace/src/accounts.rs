@@ -1,6 +1,6 @@
 //! Manages accounts, their API keys and the signing keys of their gateways.
 
-use crate::api_error::{Refusal, answer, invalid, not_found, read, refused, word};
+use crate::api_error::{ApiError, invalid, json_response, not_found, read, reject, validate_text};
 use crate::app::{Account, Caller, Market, hash, new_id, random};
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, Path, State};
@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// The time after which an unverified account expires and its email address is released.
-pub(crate) const UNPROVEN_US: u64 = 24 * 3_600_000_000;
+pub(crate) const UNVERIFIED_TTL_US: u64 = 24 * 3_600_000_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -37,26 +37,27 @@ pub(crate) async fn create(
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let is_admin = headers.contains_key(http::header::AUTHORIZATION) && market.admin(&headers).await.map(|()| true)?;
     if !is_admin {
         market.signups.admit(from.ip(), wall_us())?;
-        if market.config.accounts() == "by_admin" {
+        if market.config.signup_mode() == "by_admin" {
             let message = "Only the administrator can create accounts on this marketplace. Request a key from them and set it \
                  as `provider.marketplace.api_key`.";
-            return Err(refused(StatusCode::FORBIDDEN, "forbidden", message));
+            return Err(reject(StatusCode::FORBIDDEN, "forbidden", message));
         }
     }
-    let is_open = market.config.accounts() == "open";
+    let is_open = market.config.signup_mode() == "open";
     let NewUser { email, display_name } = read(&body)?;
-    let (email, domain) = address(&email)?;
-    let name = if display_name.trim().is_empty() { email.clone() } else { word("display_name", &display_name, 200)? };
+    let (email, domain) = parse_email(&email)?;
+    let name =
+        if display_name.trim().is_empty() { email.clone() } else { validate_text("display_name", &display_name, 200)? };
     let taken = market
         .database
-        .first(sql("SELECT id FROM users WHERE email = $1 AND proven_us IS NOT NULL").bind(&*email))
+        .fetch_optional(sql("SELECT id FROM users WHERE email = $1 AND proven_us IS NOT NULL").bind(&*email))
         .await?;
     if taken.is_some() {
-        return Err(refused(
+        return Err(reject(
             StatusCode::CONFLICT,
             "conflict",
             "The account cannot be created because there is an account with this email address.",
@@ -70,14 +71,14 @@ pub(crate) async fn create(
     if is_admin || is_open {
         let key = new_key()?;
         market.database.run(user.bind(hash(&key)).bind(None::<[u8; 32]>).bind(now).bind(now)).await?;
-        return Ok(answer(StatusCode::CREATED, &json!({ "id": id, "email": email, "api_key": key })));
+        return Ok(json_response(StatusCode::CREATED, &json!({ "id": id, "email": email, "api_key": key })));
     }
     // Twelve digits are enough, because an attacker gets 20 attempts per minute for one day.
     let code = u64::from_le_bytes(random::<8>()?) % 1_000_000_000_000;
     let code = format!("{code:012}");
     market.database.run(user.bind(None::<[u8; 32]>).bind(hash(&code)).bind(now).bind(None::<u64>)).await?;
-    market.mail(&email, &id, &code).await?;
-    Ok(answer(
+    market.send_verification(&email, &id, &code).await?;
+    Ok(json_response(
         StatusCode::ACCEPTED,
         &json!({ "id": id, "email": email, "next": format!("POST /users/{id}/proof with the verification code from the email") }),
     ))
@@ -85,27 +86,27 @@ pub(crate) async fn create(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Proof {
+struct EmailVerification {
     code: String,
 }
 
 /// Handles `POST /users/{id}/proof`, which exchanges the emailed verification code for the account's key. A code works
 /// only once.
-pub(crate) async fn prove(
+pub(crate) async fn verify_email(
     State(market): State<Market>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     Path(id): Path<String>,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let now = wall_us();
     market.signups.admit(from.ip(), now)?;
-    let Proof { code } = read(&body)?;
+    let EmailVerification { code } = read(&body)?;
     let text = "SELECT email, code_hash FROM users WHERE id = $1 AND proven_us IS NULL AND made_us > $2";
-    let row = market.database.first(sql(text).bind(&*id).bind(now.saturating_sub(UNPROVEN_US))).await?;
+    let row = market.database.fetch_optional(sql(text).bind(&*id).bind(now.saturating_sub(UNVERIFIED_TTL_US))).await?;
     let row = row.ok_or_else(|| not_found("An account awaiting verification with this ID"))?;
     let expected: [u8; 32] = row.bytes("code_hash")?;
     if !bool::from(expected.ct_eq(&hash(code.trim()))) {
-        return Err(refused(
+        return Err(reject(
             StatusCode::FORBIDDEN,
             "wrong_code",
             "The verification code is incorrect. Use the code from the email.",
@@ -115,9 +116,9 @@ pub(crate) async fn prove(
     let text = "UPDATE users SET proven_us = $1, key_hash = $2, code_hash = NULL WHERE id = $3 AND proven_us IS NULL";
     // Two unverified accounts can have the same email address. The unique index lets only one of them be verified.
     match market.database.run(sql(text).bind(now).bind(hash(&key)).bind(&*id)).await {
-        Ok(1) => Ok(answer(StatusCode::OK, &json!({ "id": id, "api_key": key }))),
+        Ok(1) => Ok(json_response(StatusCode::OK, &json!({ "id": id, "api_key": key }))),
         Ok(_) => Err(not_found("An account awaiting verification with this ID")),
-        Err(sqlx::Error::Database(error)) if error.is_unique_violation() => Err(refused(
+        Err(sqlx::Error::Database(error)) if error.is_unique_violation() => Err(reject(
             StatusCode::CONFLICT,
             "conflict",
             "The account cannot be created because there is an account with this email address.",
@@ -127,7 +128,7 @@ pub(crate) async fn prove(
 }
 
 /// Handles `POST /users/me/key`, which rotates the caller's key. The previous key is rejected from then on.
-pub(crate) async fn renew_key(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn rotate_key(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
     market.set_key(&account.id, true).await
 }
@@ -137,7 +138,7 @@ pub(crate) async fn replace_key(
     State(market): State<Market>,
     headers: HeaderMap,
     Path(id): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
     market.set_key(&id, true).await
 }
@@ -148,7 +149,7 @@ pub(crate) async fn revoke_key(
     State(market): State<Market>,
     headers: HeaderMap,
     Path(id): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
     market.set_key(&id, false).await
 }
@@ -165,53 +166,53 @@ pub(crate) async fn set_gateway_key(
     State(market): State<Market>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
     let GatewayKey { public_key } = read(&body)?;
     let text = "UPDATE users SET public_key = $1 WHERE id = $2";
     market.database.run(sql(text).bind(&*public_key.to_string()).bind(&*account.id)).await?;
-    Ok(answer(StatusCode::OK, &json!({ "public_key": public_key })))
+    Ok(json_response(StatusCode::OK, &json!({ "public_key": public_key })))
 }
 
 /// Handles `GET /users/me`, which returns the caller's account and balance.
-pub(crate) async fn me(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn me(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     let Account { id, public_key, .. } = market.account(&headers).await?;
     let text = "SELECT email, display_name, balance, held, answers, unsigned FROM users WHERE id = $1";
-    let row = market.database.first(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("The account"))?;
-    Ok(answer(
+    let row = market.database.fetch_optional(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("The account"))?;
+    Ok(json_response(
         StatusCode::OK,
         &json!({
             "id": id, "email": row.text("email")?, "display_name": row.text("display_name")?, "gateway_key": public_key,
             "balance_nano_usd": row.signed("balance")?, "held_nano_usd": row.signed("held")?,
-            "answers": row.whole("answers")?, "unsigned": row.whole("unsigned")?,
+            "answers": row.unsigned("answers")?, "unsigned": row.unsigned("unsigned")?,
         }),
     ))
 }
 
 /// Handles `GET /users`, which lists all accounts for the admin.
-pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     let caller = market.caller(&headers).await?;
     let Caller::Admin = caller else {
-        return Err(refused(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."));
+        return Err(reject(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."));
     };
     let text = "SELECT id, email, display_name, balance, held FROM users WHERE proven_us IS NOT NULL ORDER BY email LIMIT 10000";
-    let rows = market.database.all(sql(text)).await?;
+    let rows = market.database.fetch_all(sql(text)).await?;
     let users = rows.iter().map(|row| {
         Ok(json!({
             "id": row.text("id")?, "email": row.text("email")?, "display_name": row.text("display_name")?,
             "balance_nano_usd": row.signed("balance")?, "held_nano_usd": row.signed("held")?,
         }))
     });
-    Ok(answer(StatusCode::OK, &json!({ "users": users.collect::<Result<Vec<_>, sqlx::Error>>()? })))
+    Ok(json_response(StatusCode::OK, &json!({ "users": users.collect::<Result<Vec<_>, sqlx::Error>>()? })))
 }
 
-fn new_key() -> Result<String, Refusal> {
+fn new_key() -> Result<String, ApiError> {
     Ok(format!("mkt_{}", hex::encode(random::<24>()?)))
 }
 
 /// Validates an email address, and returns the lowercase address and its domain.
-fn address(text: &str) -> Result<(String, String), Refusal> {
-    let address = word("email", text, 254)?.to_lowercase();
+fn parse_email(text: &str) -> Result<(String, String), ApiError> {
+    let address = validate_text("email", text, 254)?.to_lowercase();
     let is_plain = address.chars().all(|letter| !letter.is_whitespace() && !"<>,;\"()".contains(letter));
     match address.rsplit_once('@') {
         Some((name, domain))
@@ -228,20 +229,20 @@ fn address(text: &str) -> Result<(String, String), Refusal> {
 }
 
 impl Market {
-    async fn set_key(&self, id: &str, gets_another: bool) -> Result<Response, Refusal> {
+    async fn set_key(&self, id: &str, gets_another: bool) -> Result<Response, ApiError> {
         let key = gets_another.then(new_key).transpose()?;
         // The domain check ensures that no key is ever issued for the marketplace's own account.
         let text = "UPDATE users SET key_hash = $1 WHERE id = $2 AND proven_us IS NOT NULL AND domain <> ''";
         let user = sql(text).bind(key.as_deref().map(hash)).bind(id);
         match self.database.run(user).await? {
             0 => Err(not_found("The account")),
-            _ => Ok(answer(StatusCode::OK, &json!({ "id": id, "api_key": key }))),
+            _ => Ok(json_response(StatusCode::OK, &json!({ "id": id, "api_key": key }))),
         }
     }
 
-    async fn mail(&self, to: &str, id: &str, code: &str) -> Result<(), Refusal> {
+    async fn send_verification(&self, to: &str, id: &str, code: &str) -> Result<(), ApiError> {
         let no_mail = || {
-            refused(
+            reject(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "no_mail",
                 "This marketplace cannot send email right now. Ask its administrator to create an account for you.",
@@ -282,7 +283,7 @@ mod tests {
 
     #[test]
     fn addresses_are_parsed_in_common_formats() {
-        assert_eq!(address(" Ann@Example.ORG ").unwrap(), ("ann@example.org".to_owned(), "example.org".to_owned()));
+        assert_eq!(parse_email(" Ann@Example.ORG ").unwrap(), ("ann@example.org".to_owned(), "example.org".to_owned()));
         for wrong in [
             "",
             "ann",
@@ -294,7 +295,7 @@ mod tests {
             "a@x.org,b@x.org",
             "a@x.org\nBcc: b@x.org",
         ] {
-            assert!(address(wrong).is_err(), "{wrong}");
+            assert!(parse_email(wrong).is_err(), "{wrong}");
         }
     }
 }

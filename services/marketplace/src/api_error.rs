@@ -10,29 +10,29 @@ use serde_json::json;
 
 /// An error response to a rejected request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     pub(crate) code: &'static str,
     pub(crate) message: String,
 }
 
-pub(crate) fn refused(status: StatusCode, code: &'static str, message: impl Into<String>) -> Refusal {
-    Refusal { status, code, message: message.into() }
+pub(crate) fn reject(status: StatusCode, code: &'static str, message: impl Into<String>) -> ApiError {
+    ApiError { status, code, message: message.into() }
 }
 
 /// Returns a 400 error for invalid input.
-pub(crate) fn invalid(message: impl Into<String>) -> Refusal {
-    refused(StatusCode::BAD_REQUEST, "invalid", message)
+pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
+    reject(StatusCode::BAD_REQUEST, "invalid", message)
 }
 
-pub(crate) fn not_found(what: &str) -> Refusal {
-    refused(StatusCode::NOT_FOUND, "not_found", format!("{what} was not found."))
+pub(crate) fn not_found(what: &str) -> ApiError {
+    reject(StatusCode::NOT_FOUND, "not_found", format!("{what} was not found."))
 }
 
-impl From<sqlx::Error> for Refusal {
+impl From<sqlx::Error> for ApiError {
     fn from(cause: sqlx::Error) -> Self {
         tracing::error!(%cause, "a database operation failed");
-        refused(
+        reject(
             StatusCode::SERVICE_UNAVAILABLE,
             "unavailable",
             "The marketplace database is unavailable, and nothing was changed. Try again later.",
@@ -40,33 +40,33 @@ impl From<sqlx::Error> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        answer(self.status, &json!({ "error": { "code": self.code, "message": self.message } }))
+        json_response(self.status, &json!({ "error": { "code": self.code, "message": self.message } }))
     }
 }
 
 /// Builds a JSON response that must not be cached.
-pub(crate) fn answer(status: StatusCode, body: &impl Serialize) -> Response {
+pub(crate) fn json_response(status: StatusCode, body: &impl Serialize) -> Response {
     let text = serde_json::to_vec(body).expect("answers have plain keys");
     let head = [(http::header::CONTENT_TYPE, "application/json"), (http::header::CACHE_CONTROL, "no-store")];
     (status, head, text).into_response()
 }
 
 /// Parses a JSON request body. An error describes what is invalid.
-pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|cause| invalid(cause.to_string()))
 }
 
 /// The result of parsing a query string.
-pub(crate) type Asked<T> = Result<Query<T>, QueryRejection>;
+pub(crate) type QueryResult<T> = Result<Query<T>, QueryRejection>;
 
-pub(crate) fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
+pub(crate) fn parse_query<T>(query: QueryResult<T>) -> Result<T, ApiError> {
     query.map(|Query(asked)| asked).map_err(|cause| invalid(cause.body_text()))
 }
 
 /// Trims and validates a short text field, which must not be empty or contain line breaks or other control characters.
-pub(crate) fn word(name: &str, text: &str, most: usize) -> Result<String, Refusal> {
+pub(crate) fn validate_text(name: &str, text: &str, most: usize) -> Result<String, ApiError> {
     let text = text.trim();
     match () {
         () if text.is_empty() => Err(invalid(format!("`{name}` must not be empty."))),

@@ -1,10 +1,10 @@
 //! The state that all routes share, including the database and the key that signs passes, and the authentication of
 //! callers.
 
-use crate::api_error::{Refusal, refused};
+use crate::api_error::{ApiError, reject};
 use crate::config::Config;
 use crate::schema::SCHEMA;
-use crate::signup_limiter::Signups;
+use crate::signup_limiter::SignupLimiter;
 use anyhow::Context;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
@@ -22,7 +22,7 @@ pub struct Market {
     pub(crate) database: Database,
     pub(crate) config: Arc<Config>,
     pub(crate) signing: Arc<SigningKey>,
-    pub(crate) signups: Arc<Signups>,
+    pub(crate) signups: Arc<SignupLimiter>,
     /// The key that signs trial requests, which are sent with `suppliers`.
     pub(crate) trials: Arc<SigningKey>,
     pub(crate) suppliers: Arc<SupplierClient>,
@@ -66,8 +66,8 @@ impl Market {
         let database = Database::open_with(&config.database_address().context("database_url")?, SCHEMA).await?;
         Ok(Self {
             database,
-            signing: Arc::new(SigningKey::of(&seed)),
-            trials: Arc::new(SigningKey::of(
+            signing: Arc::new(SigningKey::from_seed(&seed)),
+            trials: Arc::new(SigningKey::from_seed(
                 &Sha256::new().chain_update("trials").chain_update(seed).finalize().into(),
             )),
             suppliers: Arc::new(SupplierClient::new(config.private).map_err(anyhow::Error::msg)?),
@@ -78,9 +78,9 @@ impl Market {
     }
 
     /// Authenticates the caller by the key in the `Authorization` header.
-    pub(crate) async fn caller(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
+    pub(crate) async fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
         let nobody = || {
-            refused(
+            reject(
                 StatusCode::UNAUTHORIZED,
                 "unauthorized",
                 "The API key is missing or invalid. Send a marketplace key as `Authorization: Bearer KEY`.",
@@ -93,15 +93,15 @@ impl Market {
             return Ok(Caller::Admin);
         }
         let text = "SELECT id, domain, public_key, answers, unsigned, settled FROM users WHERE key_hash = $1";
-        let row = self.database.first(sql(text).bind(hash)).await?.ok_or_else(nobody)?;
+        let row = self.database.fetch_optional(sql(text).bind(hash)).await?.ok_or_else(nobody)?;
         Ok(Caller::Account(account(&row)?))
     }
 
     /// Authenticates the caller as an account. The admin key is rejected, because the admin has no account.
-    pub(crate) async fn account(&self, headers: &HeaderMap) -> Result<Account, Refusal> {
+    pub(crate) async fn account(&self, headers: &HeaderMap) -> Result<Account, ApiError> {
         match self.caller(headers).await? {
             Caller::Account(account) => Ok(account),
-            Caller::Admin => Err(refused(
+            Caller::Admin => Err(reject(
                 StatusCode::FORBIDDEN,
                 "forbidden",
                 "This endpoint requires an account key. The admin key cannot be used here.",
@@ -109,11 +109,11 @@ impl Market {
         }
     }
 
-    pub(crate) async fn admin(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+    pub(crate) async fn admin(&self, headers: &HeaderMap) -> Result<(), ApiError> {
         match self.caller(headers).await? {
             Caller::Admin => Ok(()),
             Caller::Account(_) => {
-                Err(refused(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."))
+                Err(reject(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."))
             }
         }
     }
@@ -124,9 +124,9 @@ fn account(row: &Row) -> Result<Account, sqlx::Error> {
         id: row.text("id")?,
         domain: row.text("domain")?,
         public_key: row.optional_text("public_key")?.and_then(|key| PublicKey::parse(&key).ok()),
-        answers: row.whole("answers")?,
-        unsigned: row.whole("unsigned")?,
-        settled: row.whole("settled")?,
+        answers: row.unsigned("answers")?,
+        unsigned: row.unsigned("unsigned")?,
+        settled: row.unsigned("settled")?,
     })
 }
 
@@ -136,11 +136,11 @@ pub(crate) fn hash(secret: &str) -> [u8; 32] {
 }
 
 /// Generates random bytes for an ID or a secret.
-pub(crate) fn random<const N: usize>() -> Result<[u8; N], Refusal> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], ApiError> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|cause| {
         tracing::error!(%cause, "failed to generate random bytes");
-        refused(
+        reject(
             StatusCode::INTERNAL_SERVER_ERROR,
             "internal",
             "An internal error occurred in the marketplace. See the marketplace log for details.",
@@ -150,7 +150,7 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], Refusal> {
 }
 
 /// Generates an ID in the format of a version 4 UUID.
-pub(crate) fn new_id() -> Result<String, Refusal> {
+pub(crate) fn new_id() -> Result<String, ApiError> {
     let mut bytes = random::<16>()?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;

@@ -112,7 +112,7 @@ impl Config {
         if let Some(path) = file {
             let text = std::fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
             table = text.trim_start_matches('\u{feff}').parse().with_context(|| path.display().to_string())?;
-            known(&table).with_context(|| path.display().to_string())?;
+            check_known_keys(&table).with_context(|| path.display().to_string())?;
         }
         let defaults = Table::try_from(Self::default())?;
         for (name, value) in environment {
@@ -142,7 +142,7 @@ impl Config {
     }
 
     /// Returns the account creation mode that is reported to gateways.
-    pub(crate) fn accounts(&self) -> &'static str {
+    pub(crate) fn signup_mode(&self) -> &'static str {
         match (self.private, self.open_accounts) {
             (true, true) => "open",
             (true, false) => "by_admin",
@@ -165,7 +165,7 @@ impl Config {
     }
 }
 
-fn known(table: &Table) -> anyhow::Result<()> {
+fn check_known_keys(table: &Table) -> anyhow::Result<()> {
     let defaults = Table::try_from(Config::default())?;
     let Some(key) = table.keys().find(|key| !defaults.contains_key(*key)) else { return Ok(()) };
     let nearest = gateway_config::nearest(key, defaults.keys().map(String::as_str));

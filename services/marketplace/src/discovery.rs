@@ -1,35 +1,35 @@
 //! Implements `POST /v1/marketplace/discover`, which returns the suppliers of a model, best first, each with a pass.
 
-use crate::api_error::{Refusal, answer, read, refused, word};
+use crate::api_error::{ApiError, json_response, read, reject, validate_text};
 use crate::app::{Account, Market};
 use crate::health::Health;
 use crate::offers::per_1k;
-use crate::passes::{self, Offered, PassSize, SILENT_US};
+use crate::passes::{self, AvailableOffer, HEARTBEAT_TIMEOUT_US, PassSize};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
 use market_protocol::money::Price;
-use market_protocol::pass::{LASTING_S, Pass};
+use market_protocol::pass::{LONG_LIFETIME_S, Pass};
 use market_protocol::ranking::Offer;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::db::sql::{Row, sql};
 
 /// The maximum number of offers that a buyer receives.
-const OFFERS: usize = 5;
+const OFFERS_MAX: usize = 5;
 
 /// The number of cheapest offers from which the best are selected.
-const LOOKED_AT: u64 = 1_000;
+const CANDIDATES_MAX: u64 = 1_000;
 
 /// The number of responses from which a buyer's reporting is checked. A buyer that has failed to report more than 1% of
 /// its responses gets no more passes.
-const ANSWERS_MIN: u64 = 100;
+const RESPONSES_MIN: u64 = 100;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct DiscoverRequest {
     model: String,
     #[serde(default)]
     region: String,
@@ -40,31 +40,31 @@ pub(crate) async fn discover(
     State(market): State<Market>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let buyer = market.account(&headers).await?;
-    let wanted: Wanted = read(&body)?;
-    let model = word("model", &wanted.model, 128)?;
+    let wanted: DiscoverRequest = read(&body)?;
+    let model = validate_text("model", &wanted.model, 128)?;
     let most = per_1k("max_price", wanted.max_price)?;
     let key = buyer.public_key.ok_or_else(|| {
-        refused(
+        reject(
             StatusCode::CONFLICT,
             "no_gateway_key",
             "This account's gateway has not registered its signing key yet. It does so automatically a few seconds \
              after `gateway marketplace enable`.",
         )
     })?;
-    if buyer.answers >= ANSWERS_MIN && buyer.unsigned * 100 > buyer.answers {
+    if buyer.answers >= RESPONSES_MIN && buyer.unsigned * 100 > buyer.answers {
         let message = format!(
             "This account cannot buy because it did not report usage for {} of its {} responses. Contact the \
              marketplace administrator.",
             buyer.unsigned, buyer.answers
         );
-        return Err(refused(StatusCode::FORBIDDEN, "unsigned", message));
+        return Err(reject(StatusCode::FORBIDDEN, "unsigned", message));
     }
     let offers = market.offers(&buyer, &model, most, wanted.region.trim()).await?;
     let (mut providers, now_us): (Vec<Value>, u64) = (Vec::new(), wall_us());
     let mut change = market.database.begin().await?;
-    passes::release_gone(&mut change, Some(&buyer.id), now_us).await?;
+    passes::release_unavailable(&mut change, Some(&buyer.id), now_us).await?;
     for (offer, score) in &offers {
         // A buyer whose balance does not cover a full pass can still buy from the best supplier.
         let size = PassSize { nano_usd: market.config.pass_nano_usd(), may_be_less: providers.is_empty() };
@@ -75,20 +75,20 @@ pub(crate) async fn discover(
             "input_usd_per_million": offer.price.input_nano_usd_per_1k as f64 / 1e6,
             "output_usd_per_million": offer.price.output_nano_usd_per_1k as f64 / 1e6,
             "region": offer.region, "commission_percent": offer.price.commission_percent,
-            "pass": pass.seal(&market.signing), "left_nano_usd": left,
-            "lasting_pass": Pass { until_s: now_us / 1_000_000 + LASTING_S, ..pass.clone() }.seal(&market.signing),
+            "pass": pass.sign(&market.signing), "left_nano_usd": left,
+            "lasting_pass": Pass { until_s: now_us / 1_000_000 + LONG_LIFETIME_S, ..pass.clone() }.sign(&market.signing),
         }));
     }
     change.commit().await?;
     if providers.is_empty() && !offers.is_empty() {
-        return Err(refused(
+        return Err(reject(
             StatusCode::PAYMENT_REQUIRED,
             "no_balance",
             "This account has insufficient balance. Ask the marketplace administrator to add credit (POST \
              /admin/credit).",
         ));
     }
-    Ok(answer(StatusCode::OK, &json!({ "providers": providers })))
+    Ok(json_response(StatusCode::OK, &json!({ "providers": providers })))
 }
 
 impl Market {
@@ -102,7 +102,7 @@ impl Market {
         model: &str,
         most: u64,
         region: &str,
-    ) -> Result<Vec<(Offered, f64)>, Refusal> {
+    ) -> Result<Vec<(AvailableOffer, f64)>, ApiError> {
         let text = "SELECT s.id, s.user_id, s.endpoint, s.model, s.region, s.input_nano_usd_per_1k, s.output_nano_usd_per_1k, \
                     s.tokens_per_sec, CAST(h.latency_p99_ms AS BIGINT) AS latency_p99_ms, \
                     CAST(round(h.success_rate * 10000) AS BIGINT) AS success_rate \
@@ -113,21 +113,22 @@ impl Market {
                     AND NOT EXISTS (SELECT 1 FROM parted p WHERE p.buyer_id = $3 AND p.supplier_id = s.user_id) \
                     AND (s.seen_us IS NULL OR s.seen_us > $7) ORDER BY s.output_nano_usd_per_1k, s.id LIMIT $6";
         let query = sql(text).bind(model).bind(most).bind(&*buyer.id).bind(u64::from(self.config.private));
-        let query = query.bind(&*buyer.domain).bind(LOOKED_AT).bind(wall_us().saturating_sub(SILENT_US));
-        let rows = self.database.all(query).await?;
+        let query =
+            query.bind(&*buyer.domain).bind(CANDIDATES_MAX).bind(wall_us().saturating_sub(HEARTBEAT_TIMEOUT_US));
+        let rows = self.database.fetch_all(query).await?;
         let percent = self.config.commission_percent();
         let mut offers = rows.iter().map(|row| read_offer(row, region, percent)).collect::<Result<Vec<_>, _>>()?;
         // Prefer offers in the buyer's region when truncating the list, because the buyer might not accept any others.
-        offers.sort_by(|(_, a), (_, b)| b.is_near.cmp(&a.is_near).then_with(|| a.better_first(b)));
-        offers.truncate(OFFERS);
-        offers.sort_by(|(_, a), (_, b)| a.better_first(b));
+        offers.sort_by(|(_, a), (_, b)| b.is_near.cmp(&a.is_near).then_with(|| a.cmp_by_rank(b)));
+        offers.truncate(OFFERS_MAX);
+        offers.sort_by(|(_, a), (_, b)| a.cmp_by_rank(b));
         Ok(offers.into_iter().map(|(offered, offer)| (offered, offer.score())).collect())
     }
 }
 
 /// Reads the price of an offer from its database row.
-pub(crate) fn price_of(row: &Row, commission_percent: u64) -> Result<Price, sqlx::Error> {
-    let of = |column: &str| row.whole(column);
+pub(crate) fn read_price(row: &Row, commission_percent: u64) -> Result<Price, sqlx::Error> {
+    let of = |column: &str| row.unsigned(column);
     Ok(Price {
         input_nano_usd_per_1k: of("input_nano_usd_per_1k")?,
         output_nano_usd_per_1k: of("output_nano_usd_per_1k")?,
@@ -135,18 +136,18 @@ pub(crate) fn price_of(row: &Row, commission_percent: u64) -> Result<Price, sqlx
     })
 }
 
-fn read_offer(row: &Row, region: &str, percent: u64) -> Result<(Offered, Offer), sqlx::Error> {
-    let price = price_of(row, percent)?;
-    let p99_ms = row.optional_whole("latency_p99_ms")?.unwrap_or(Health::MIDDLE.p99_ms);
-    let success = row.optional_whole("success_rate")?.unwrap_or(Health::MIDDLE.success);
+fn read_offer(row: &Row, region: &str, percent: u64) -> Result<(AvailableOffer, Offer), sqlx::Error> {
+    let price = read_price(row, percent)?;
+    let p99_ms = row.optional_unsigned("latency_p99_ms")?.unwrap_or(Health::NEUTRAL.p99_ms);
+    let success = row.optional_unsigned("success_rate")?.unwrap_or(Health::NEUTRAL.success);
     let offer = Offer {
         usd_per_million: price.usd_per_million(),
         first_byte_p99_ms: p99_ms as f64,
         availability: success as f64 / 1e4,
-        tokens_per_sec: row.whole("tokens_per_sec")? as f64,
+        tokens_per_sec: row.unsigned("tokens_per_sec")? as f64,
         is_near: !region.is_empty() && row.text("region")? == region,
     };
-    let offered = Offered {
+    let offered = AvailableOffer {
         service: row.text("id")?,
         supplier: row.text("user_id")?,
         endpoint: row.text("endpoint")?,

@@ -4,7 +4,7 @@
 //! If one company runs both the marketplace and the gateways, the marketplace reads each key's tier and priority from
 //! the gateway. None of this data is stored.
 
-use crate::api_error::{Refusal, answer, not_found, refused};
+use crate::api_error::{ApiError, json_response, not_found, reject};
 use crate::app::{Caller, Market};
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use store::db::sql::sql;
 
-const WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of pages of 100 keys that are read from one gateway.
 const PAGES_MAX: usize = 100;
@@ -47,29 +47,29 @@ pub(crate) async fn keys(
     State(market): State<Market>,
     headers: HeaderMap,
     Path(id): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let is_allowed = match market.caller(&headers).await? {
         Caller::Admin => true,
         Caller::Account(account) => account.id == id,
     };
     if !is_allowed {
-        return Err(refused(StatusCode::FORBIDDEN, "forbidden", "You cannot view the keys of another account."));
+        return Err(reject(StatusCode::FORBIDDEN, "forbidden", "You cannot view the keys of another account."));
     }
     let text = "SELECT email FROM users WHERE id = $1 AND proven_us IS NOT NULL";
-    let email = market.database.first(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("The account"))?;
+    let email = market.database.fetch_optional(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("The account"))?;
     let email = email.text("email")?;
     let gateway = market.config.gateways.iter().find(|gateway| gateway.account.eq_ignore_ascii_case(&email));
     let gateway = gateway
         .ok_or_else(|| not_found("An entry for this account under `gateways` in the marketplace configuration"))?;
-    let keys = market.keys_of(gateway).await.map_err(|cause| {
+    let keys = market.fetch_keys(gateway).await.map_err(|cause| {
         let message = format!("Failed to list the keys of the gateway at {}: {cause}", gateway.url);
-        refused(StatusCode::BAD_GATEWAY, "no_answer", message)
+        reject(StatusCode::BAD_GATEWAY, "no_answer", message)
     })?;
-    Ok(answer(StatusCode::OK, &json!({ "id": id, "keys": keys })))
+    Ok(json_response(StatusCode::OK, &json!({ "id": id, "keys": keys })))
 }
 
 impl Market {
-    async fn keys_of(&self, gateway: &Gateway) -> Result<Vec<Metadata>, String> {
+    async fn fetch_keys(&self, gateway: &Gateway) -> Result<Vec<Metadata>, String> {
         let key = gateway.key.fetch().await.map_err(|error| error.to_string())?;
         let bearer = HeaderValue::try_from(format!("Bearer {}", key.trim())).map_err(|error| error.to_string())?;
         let mut keys = Vec::new();
@@ -77,7 +77,7 @@ impl Market {
         for _ in 0..PAGES_MAX {
             let url = format!("{}/api/v1/admin/keys{after}", gateway.url.trim_end_matches('/'));
             let headers = HeaderMap::from_iter([(AUTHORIZATION, bearer.clone())]);
-            let (status, body) = self.suppliers.get(&url, headers, WITHIN).await?;
+            let (status, body) = self.suppliers.get(&url, headers, REQUEST_TIMEOUT).await?;
             let mut said: Value = serde_json::from_slice(&body).unwrap_or_default();
             if !status.is_success() {
                 return Err(format!("HTTP status {}", status.as_u16()));

@@ -1,6 +1,6 @@
 //! Tracks the latency and success rate of suppliers, based on reports from paying buyers.
 
-use crate::api_error::{Refusal, answer, invalid, not_found, read};
+use crate::api_error::{ApiError, invalid, json_response, not_found, read};
 use crate::app::Market;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -9,11 +9,11 @@ use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
-use store::db::Change;
+use store::db::DbTransaction;
 use store::db::sql::{Row, sql};
 
 /// The age after which reports and trial results are ignored.
-pub(crate) const LATELY_US: u64 = 7 * 24 * 3_600_000_000;
+pub(crate) const REPORT_TTL_US: u64 = 7 * 24 * 3_600_000_000;
 
 /// The minimum number of buyers whose reports are needed. With fewer buyers, trial results are used if there are at
 /// least this many trials.
@@ -30,11 +30,11 @@ pub(crate) struct Health {
 
 impl Health {
     /// The default values for a supplier with too little data.
-    pub(crate) const MIDDLE: Self = Self { p50_ms: 1_250, p99_ms: 2_500, success: 5_000 };
+    pub(crate) const NEUTRAL: Self = Self { p50_ms: 1_250, p99_ms: 2_500, success: 5_000 };
 
     /// Returns the mean of the buyers' reports, weighted by the amount that each buyer has paid. Returns `None` if
     /// there are too few reports.
-    fn of(reports: &[(Self, u64)]) -> Option<Self> {
+    fn from_reports(reports: &[(Self, u64)]) -> Option<Self> {
         let all: u128 = reports.iter().map(|(_, weight)| u128::from(*weight)).sum();
         if reports.len() < REPORTERS_MIN || all == 0 {
             return None;
@@ -47,13 +47,13 @@ impl Health {
     }
 
     /// Computes the health from trial requests. Each item is the latency of a trial, or `None` if the trial failed.
-    fn tried(trials: &[Option<u64>]) -> Option<Self> {
+    fn from_trials(trials: &[Option<u64>]) -> Option<Self> {
         let mut latencies: Vec<u64> = trials.iter().flatten().copied().collect();
         latencies.sort_unstable();
         let within = |percent: usize| latencies.get((latencies.len() * percent).div_ceil(100).saturating_sub(1));
         let success = latencies.len() as u64 * 10_000 / trials.len().max(1) as u64;
         let of = |percent: usize, otherwise: u64| within(percent).copied().unwrap_or(otherwise);
-        let health = Self { p50_ms: of(50, Self::MIDDLE.p50_ms), p99_ms: of(99, Self::MIDDLE.p99_ms), success };
+        let health = Self { p50_ms: of(50, Self::NEUTRAL.p50_ms), p99_ms: of(99, Self::NEUTRAL.p99_ms), success };
         (trials.len() >= REPORTERS_MIN).then_some(health)
     }
 }
@@ -74,7 +74,11 @@ struct Report {
 }
 
 /// Handles `POST /v1/marketplace/health`, which records a buyer's measurements of a supplier that it has used.
-pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
+pub(crate) async fn report(
+    State(market): State<Market>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, ApiError> {
     let buyer = market.account(&headers).await?;
     let report: Report = read(&body)?;
     if !(0.0..=1.0).contains(&report.success_rate) {
@@ -90,7 +94,7 @@ pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, bod
     let endpoint = report.endpoint.trim_end_matches('/');
     let text = "SELECT model, region FROM services WHERE user_id = $1 AND endpoint = $2 AND ended_us IS NULL AND ($3 = '' OR model = $3)";
     let query = sql(text).bind(&*report.provider_id).bind(endpoint).bind(&*report.model);
-    let services = market.database.all(query).await?;
+    let services = market.database.fetch_all(query).await?;
     if services.is_empty() {
         return Err(not_found("A service with this supplier and endpoint"));
     }
@@ -101,7 +105,7 @@ pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, bod
         for service in &services {
             let model = service.text("model")?;
             let region = service.text("region")?;
-            take(
+            store_report(
                 &mut change,
                 &buyer.id,
                 [&report.provider_id, endpoint, &model, &region],
@@ -112,11 +116,11 @@ pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, bod
         }
         change.commit().await?;
     }
-    Ok(answer(StatusCode::OK, &json!({ "acknowledged": true, "counts": counts })))
+    Ok(json_response(StatusCode::OK, &json!({ "acknowledged": true, "counts": counts })))
 }
 
-async fn take(
-    change: &mut Change,
+async fn store_report(
+    change: &mut DbTransaction,
     buyer: &str,
     of: [&str; 4],
     health: Health,
@@ -129,32 +133,32 @@ async fn take(
                 at_us = excluded.at_us";
     let row = sql(text).bind(provider).bind(endpoint).bind(model).bind(buyer);
     change.run(row.bind(health.p50_ms).bind(health.p99_ms).bind(health.success).bind(wall_us())).await?;
-    weigh(change, of, is_postgres).await
+    recompute(change, of, is_postgres).await
 }
 
 /// Recomputes and stores a supplier's health from the recent reports and trials.
-pub(crate) async fn weigh(change: &mut Change, of: [&str; 4], is_postgres: bool) -> Result<(), sqlx::Error> {
+pub(crate) async fn recompute(change: &mut DbTransaction, of: [&str; 4], is_postgres: bool) -> Result<(), sqlx::Error> {
     let [provider, endpoint, model, region] = of;
     let now = wall_us();
-    let since = now.saturating_sub(LATELY_US);
+    let since = now.saturating_sub(REPORT_TTL_US);
     let text = "SELECT r.latency_ms, r.latency_p99_ms, r.success_rate, u.settled FROM health_reports r JOIN users u ON u.id = r.reporter_id \
                 WHERE r.provider_id = $1 AND r.endpoint = $2 AND r.model = $3 AND r.at_us > $4";
-    let rows = change.all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
-    let reports: Vec<(Health, u64)> = rows.iter().map(said).collect::<Result<_, _>>()?;
+    let rows = change.fetch_all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
+    let reports: Vec<(Health, u64)> = rows.iter().map(read_report).collect::<Result<_, _>>()?;
     let text = "SELECT is_answered, latency_ms FROM trials WHERE provider_id = $1 AND endpoint = $2 AND model = $3 AND at_us > $4";
-    let rows = change.all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
-    let trials = rows.iter().map(|row| Ok((row.whole("is_answered")? > 0).then_some(row.whole("latency_ms")?)));
+    let rows = change.fetch_all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
+    let trials = rows.iter().map(|row| Ok((row.unsigned("is_answered")? > 0).then_some(row.unsigned("latency_ms")?)));
     let trials = trials.collect::<Result<Vec<_>, sqlx::Error>>()?;
-    let known = Health::of(&reports).or_else(|| Health::tried(&trials)).unwrap_or(Health::MIDDLE);
+    let known = Health::from_reports(&reports).or_else(|| Health::from_trials(&trials)).unwrap_or(Health::NEUTRAL);
     let query = sql(if is_postgres { POSTGRES } else { SQLITE }).bind(provider).bind(endpoint).bind(model).bind(region);
     change.run(query.bind(known.p50_ms).bind(known.p99_ms).bind(known.success).bind(now)).await?;
     Ok(())
 }
 
-fn said(row: &Row) -> Result<(Health, u64), sqlx::Error> {
-    let p50_ms = row.whole("latency_ms")?;
-    let p99_ms = row.whole("latency_p99_ms")?;
-    Ok((Health { p50_ms, p99_ms, success: row.whole("success_rate")? }, row.whole("settled")?))
+fn read_report(row: &Row) -> Result<(Health, u64), sqlx::Error> {
+    let p50_ms = row.unsigned("latency_ms")?;
+    let p99_ms = row.unsigned("latency_p99_ms")?;
+    Ok((Health { p50_ms, p99_ms, success: row.unsigned("success_rate")? }, row.unsigned("settled")?))
 }
 
 const POSTGRES: &str = "INSERT INTO provider_health VALUES (CAST($1 AS UUID), $2, $3, $4, $5, $6, $7 / 10000.0, to_timestamp($8 / 1000000.0)) \
@@ -173,17 +177,17 @@ mod tests {
     fn reports_are_weighted_by_spend_and_need_five_paying_buyers() {
         let good = Health { p50_ms: 100, p99_ms: 200, success: 10_000 };
         let bad = Health { p50_ms: 4_000, p99_ms: 9_000, success: 0 };
-        assert_eq!(Health::of(&[(good, 10); 4]), None);
+        assert_eq!(Health::from_reports(&[(good, 10); 4]), None);
         let mut five = vec![(good, 10); 4];
         five.push((bad, 40));
-        assert_eq!(Health::of(&five), Some(Health { p50_ms: 2_050, p99_ms: 4_600, success: 5_000 }));
+        assert_eq!(Health::from_reports(&five), Some(Health { p50_ms: 2_050, p99_ms: 4_600, success: 5_000 }));
     }
 
     #[test]
     fn five_trials_yield_median_and_max_latency_and_response_count() {
         let trials = [Some(300), None, Some(100), Some(900), Some(200)];
-        assert_eq!(Health::tried(&trials), Some(Health { p50_ms: 200, p99_ms: 900, success: 8_000 }));
-        assert_eq!(Health::tried(&trials[1..]), None);
-        assert_eq!(Health::tried(&[None; 5]).unwrap().success, 0);
+        assert_eq!(Health::from_trials(&trials), Some(Health { p50_ms: 200, p99_ms: 900, success: 8_000 }));
+        assert_eq!(Health::from_trials(&trials[1..]), None);
+        assert_eq!(Health::from_trials(&[None; 5]).unwrap().success, 0);
     }
 }

@@ -27,4 +27,4 @@ mod usage;
 
 pub use app::Market;
 pub use routes::router;
-pub use statement::of as statement_of;
+pub use statement::export_csv as statement_of;

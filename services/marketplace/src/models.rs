@@ -1,6 +1,6 @@
 //! Manages the admin's list of models that can be sold, which are models with public weights.
 
-use crate::api_error::{Refusal, answer, not_found, word};
+use crate::api_error::{ApiError, json_response, not_found, validate_text};
 use crate::app::Market;
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -10,11 +10,11 @@ use serde_json::json;
 use store::db::sql::sql;
 
 /// Handles `GET /models`, which lists the models that can be sold.
-pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     market.caller(&headers).await?;
-    let rows = market.database.all(sql("SELECT name FROM models ORDER BY name")).await?;
+    let rows = market.database.fetch_all(sql("SELECT name FROM models ORDER BY name")).await?;
     let names = rows.iter().map(|row| row.text("name")).collect::<Result<Vec<_>, _>>()?;
-    Ok(answer(StatusCode::OK, &json!({ "models": names })))
+    Ok(json_response(StatusCode::OK, &json!({ "models": names })))
 }
 
 /// Handles `PUT /models/{name}`, which allows a model to be sold.
@@ -22,12 +22,12 @@ pub(crate) async fn add(
     State(market): State<Market>,
     headers: HeaderMap,
     Path(name): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
-    let name = word("name", &name, 128)?;
+    let name = validate_text("name", &name, 128)?;
     let text = "INSERT INTO models (name, added_us) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING";
     market.database.run(sql(text).bind(&*name).bind(wall_us())).await?;
-    Ok(answer(StatusCode::OK, &json!({ "name": name })))
+    Ok(json_response(StatusCode::OK, &json!({ "name": name })))
 }
 
 /// Handles `DELETE /models/{name}`, which removes a model and withdraws all offers for it.
@@ -35,7 +35,7 @@ pub(crate) async fn remove(
     State(market): State<Market>,
     headers: HeaderMap,
     Path(name): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
     let mut change = market.database.begin().await?;
     if change.run(sql("DELETE FROM models WHERE name = $1").bind(&*name)).await? == 0 {
@@ -44,5 +44,5 @@ pub(crate) async fn remove(
     let text = "UPDATE services SET ended_us = $1 WHERE model = $2 AND ended_us IS NULL";
     let ended = change.run(sql(text).bind(wall_us()).bind(&*name)).await?;
     change.commit().await?;
-    Ok(answer(StatusCode::OK, &json!({ "name": name, "ended_services": ended })))
+    Ok(json_response(StatusCode::OK, &json!({ "name": name, "ended_services": ended })))
 }

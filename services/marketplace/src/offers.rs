@@ -1,6 +1,8 @@
 //! Publishes suppliers' offers (`POST /services`), and lists them for users and gateways.
 
-use crate::api_error::{Asked, Refusal, answer, asked, invalid, not_found, read, refused, word};
+use crate::api_error::{
+    ApiError, QueryResult, invalid, json_response, not_found, parse_query, read, reject, validate_text,
+};
 use crate::app::Market;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -8,12 +10,12 @@ use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode, Uri};
 use market_protocol::money::Price;
-use market_protocol::vendors::{is_below, vendor_of};
+use market_protocol::vendors::{find_vendor, is_in_domain};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::db::sql::{Row, sql};
 
-const PAGE: u64 = 100;
+const PAGE_SIZE: u64 = 100;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,26 +41,26 @@ pub(crate) async fn publish(
     State(market): State<Market>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
     let new: NewService = read(&body)?;
-    let model = word("model", &new.model, 128)?;
-    let region = word("region", &new.region, 64)?;
-    let (endpoint, host) = place(&new.endpoint, market.config.private, &account.domain)?;
+    let model = validate_text("model", &new.model, 128)?;
+    let region = validate_text("region", &new.region, 64)?;
+    let (endpoint, host) = parse_endpoint(&new.endpoint, market.config.private, &account.domain)?;
     let reference = match new.reference.trim() {
         "" => String::new(),
-        text => word("reference", text, 512)?.trim_end_matches('/').to_owned(),
+        text => validate_text("reference", text, 512)?.trim_end_matches('/').to_owned(),
     };
     let price = Price {
         input_nano_usd_per_1k: per_1k("input_usd_per_million", new.input_usd_per_million)?,
         output_nano_usd_per_1k: per_1k("output_usd_per_million", new.output_usd_per_million)?,
         ..Price::default()
     };
-    if market.database.first(sql("SELECT name FROM models WHERE name = $1").bind(&*model)).await?.is_none() {
+    if market.database.fetch_optional(sql("SELECT name FROM models WHERE name = $1").bind(&*model)).await?.is_none() {
         let message = format!(
             "Model \"{model}\" cannot be sold on this marketplace. Use `GET /models` to list the allowed models."
         );
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, "unknown_model", message));
+        return Err(reject(StatusCode::UNPROCESSABLE_ENTITY, "unknown_model", message));
     }
     let id = crate::app::new_id()?;
     let now = wall_us();
@@ -73,39 +75,43 @@ pub(crate) async fn publish(
     let service = service.bind(new.context).bind(new.capacity).bind(now).bind(&*reference);
     change.run(service.bind(market.next_trial_us(now)?)).await?;
     change.commit().await?;
-    Ok(answer(
+    Ok(json_response(
         StatusCode::CREATED,
-        &json!({ "id": id, "model": model, "endpoint": endpoint, "signing_key": market.signing.public() }),
+        &json!({ "id": id, "model": model, "endpoint": endpoint, "signing_key": market.signing.public_key() }),
     ))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Alive {
+struct SupplierHeartbeat {
     endpoint: String,
 }
 
 /// Handles `POST /services/alive`, the heartbeat of a supplier's gateway. If the heartbeats stop, the gateway's offers
 /// are hidden after one minute.
-pub(crate) async fn alive(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
+pub(crate) async fn heartbeat(
+    State(market): State<Market>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
-    let Alive { endpoint } = read(&body)?;
+    let SupplierHeartbeat { endpoint } = read(&body)?;
     let text = "UPDATE services SET seen_us = $1 WHERE user_id = $2 AND endpoint = $3 AND ended_us IS NULL";
     let services = sql(text).bind(wall_us()).bind(&*account.id).bind(endpoint.trim().trim_end_matches('/'));
-    Ok(answer(StatusCode::OK, &json!({ "services": market.database.run(services).await? })))
+    Ok(json_response(StatusCode::OK, &json!({ "services": market.database.run(services).await? })))
 }
 
 /// Handles `DELETE /services/{id}`, which withdraws an offer. Issued passes remain valid until they expire.
-pub(crate) async fn end(
+pub(crate) async fn withdraw(
     State(market): State<Market>,
     headers: HeaderMap,
     Path(id): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
     let text = "UPDATE services SET ended_us = $1 WHERE id = $2 AND user_id = $3 AND ended_us IS NULL";
     match market.database.run(sql(text).bind(wall_us()).bind(&*id).bind(&*account.id)).await? {
         0 => Err(not_found("A service with this ID in your account")),
-        _ => Ok(answer(StatusCode::OK, &json!({ "id": id, "ended": true }))),
+        _ => Ok(json_response(StatusCode::OK, &json!({ "id": id, "ended": true }))),
     }
 }
 
@@ -127,37 +133,37 @@ pub(crate) struct Filter {
 pub(crate) async fn list(
     State(market): State<Market>,
     headers: HeaderMap,
-    query: Asked<Filter>,
-) -> Result<Response, Refusal> {
+    query: QueryResult<Filter>,
+) -> Result<Response, ApiError> {
     market.caller(&headers).await?;
-    let rows = page(&market, &asked(query)?).await?;
-    let services = rows.iter().map(shown).collect::<Result<Vec<_>, _>>()?;
-    let next = (rows.len() as u64 == PAGE).then(|| services.last().map(|service| service["id"].clone())).flatten();
-    Ok(answer(StatusCode::OK, &json!({ "services": services, "next": next })))
+    let rows = page(&market, &parse_query(query)?).await?;
+    let services = rows.iter().map(offer_json).collect::<Result<Vec<_>, _>>()?;
+    let next = (rows.len() as u64 == PAGE_SIZE).then(|| services.last().map(|service| service["id"].clone())).flatten();
+    Ok(json_response(StatusCode::OK, &json!({ "services": services, "next": next })))
 }
 
 /// Handles `GET /providers`, which lists the offers grouped by supplier.
 pub(crate) async fn providers(
     State(market): State<Market>,
     headers: HeaderMap,
-    query: Asked<Filter>,
-) -> Result<Response, Refusal> {
+    query: QueryResult<Filter>,
+) -> Result<Response, ApiError> {
     market.caller(&headers).await?;
-    let rows = page(&market, &asked(query)?).await?;
+    let rows = page(&market, &parse_query(query)?).await?;
     let mut providers: Vec<Value> = Vec::new();
     for row in &rows {
         let id = row.text("user_id")?;
-        let service = shown(row)?;
+        let service = offer_json(row)?;
         match providers.iter_mut().find(|provider| provider["id"] == id.as_str()) {
             Some(provider) => provider["services"].as_array_mut().into_iter().for_each(|all| all.push(service.clone())),
             None => providers.push(json!({ "id": id, "name": row.text("display_name")?, "services": [service] })),
         }
     }
-    let next = if rows.len() as u64 == PAGE { rows.last().map(|row| row.text("id")).transpose()? } else { None };
-    Ok(answer(StatusCode::OK, &json!({ "providers": providers, "next": next })))
+    let next = if rows.len() as u64 == PAGE_SIZE { rows.last().map(|row| row.text("id")).transpose()? } else { None };
+    Ok(json_response(StatusCode::OK, &json!({ "providers": providers, "next": next })))
 }
 
-async fn page(market: &Market, filter: &Filter) -> Result<Vec<Row>, Refusal> {
+async fn page(market: &Market, filter: &Filter) -> Result<Vec<Row>, ApiError> {
     let text = "SELECT s.id, s.user_id, u.display_name, s.model, s.endpoint, s.region, s.input_nano_usd_per_1k, \
                 s.output_nano_usd_per_1k, s.context, s.tokens_per_sec, CAST(h.latency_p50_ms AS BIGINT) AS latency_p50_ms, \
                 CAST(h.latency_p99_ms AS BIGINT) AS latency_p99_ms, CAST(round(h.success_rate * 10000) AS BIGINT) AS success_rate, \
@@ -172,35 +178,35 @@ async fn page(market: &Market, filter: &Filter) -> Result<Vec<Row>, Refusal> {
                 WHERE s.ended_us IS NULL AND s.id > $1 AND ($2 = '' OR s.model = $2) AND ($3 = '' OR s.region = $3) \
                 AND s.input_nano_usd_per_1k <= $4 AND s.output_nano_usd_per_1k <= $4 ORDER BY s.id LIMIT $5";
     let most = filter.max_price.map_or(Ok(u64::MAX >> 1), |price| per_1k("max_price", price))?;
-    let query = sql(text).bind(&*filter.after).bind(&*filter.model).bind(&*filter.region).bind(most).bind(PAGE);
-    Ok(market.database.all(query).await?)
+    let query = sql(text).bind(&*filter.after).bind(&*filter.model).bind(&*filter.region).bind(most).bind(PAGE_SIZE);
+    Ok(market.database.fetch_all(query).await?)
 }
 
-fn shown(row: &Row) -> Result<Value, sqlx::Error> {
-    let usd = |column: &str| row.whole(column).map(|nano| nano as f64 / 1e6);
-    let health = row.optional_whole("success_rate")?.map(|rate| {
+fn offer_json(row: &Row) -> Result<Value, sqlx::Error> {
+    let usd = |column: &str| row.unsigned(column).map(|nano| nano as f64 / 1e6);
+    let health = row.optional_unsigned("success_rate")?.map(|rate| {
         Ok::<_, sqlx::Error>(json!({
-            "latency_p50_ms": row.whole("latency_p50_ms")?, "latency_p99_ms": row.whole("latency_p99_ms")?, "success_rate": rate as f64 / 1e4,
+            "latency_p50_ms": row.unsigned("latency_p50_ms")?, "latency_p99_ms": row.unsigned("latency_p99_ms")?, "success_rate": rate as f64 / 1e4,
         }))
     });
-    let trials = match row.optional_whole("requests")? {
+    let trials = match row.optional_unsigned("requests")? {
         Some(requests) => json!({
-            "requests": requests, "answered": row.whole("answered")?, "reference": row.text("reference")?, "compared": row.whole("compared")?,
-            "same_tool_calls": row.whole("same")?, "prompt_tokens": row.whole("prompt")?, "completion_tokens": row.whole("completion")?,
-            "reference_prompt_tokens": row.whole("reference_prompt")?, "reference_completion_tokens": row.whole("reference_completion")?,
+            "requests": requests, "answered": row.unsigned("answered")?, "reference": row.text("reference")?, "compared": row.unsigned("compared")?,
+            "same_tool_calls": row.unsigned("same")?, "prompt_tokens": row.unsigned("prompt")?, "completion_tokens": row.unsigned("completion")?,
+            "reference_prompt_tokens": row.unsigned("reference_prompt")?, "reference_completion_tokens": row.unsigned("reference_completion")?,
         }),
         None => Value::Null,
     };
     Ok(json!({
         "id": row.text("id")?, "provider_id": row.text("user_id")?, "model": row.text("model")?, "endpoint": row.text("endpoint")?,
         "region": row.text("region")?, "input_usd_per_million": usd("input_nano_usd_per_1k")?,
-        "output_usd_per_million": usd("output_nano_usd_per_1k")?, "context": row.whole("context")?,
-        "capacity": row.whole("tokens_per_sec")?, "health": health.transpose()?, "trials": trials,
+        "output_usd_per_million": usd("output_nano_usd_per_1k")?, "context": row.unsigned("context")?,
+        "capacity": row.unsigned("tokens_per_sec")?, "health": health.transpose()?, "trials": trials,
     }))
 }
 
 /// Validates a price in USD per million tokens, and converts it to the stored unit of nanodollars per 1,000 tokens.
-pub(crate) fn per_1k(name: &str, usd_per_million: f64) -> Result<u64, Refusal> {
+pub(crate) fn per_1k(name: &str, usd_per_million: f64) -> Result<u64, ApiError> {
     if !(0.0..=1_000_000.0).contains(&usd_per_million) {
         return Err(invalid(format!("`{name}` must be a price in USD per million tokens, 0 or greater.")));
     }
@@ -208,8 +214,8 @@ pub(crate) fn per_1k(name: &str, usd_per_million: f64) -> Result<u64, Refusal> {
 }
 
 /// Validates the URL of a supplier's gateway. Returns the URL without a trailing slash, and its host.
-fn place(endpoint: &str, is_private: bool, domain: &str) -> Result<(String, String), Refusal> {
-    let endpoint = word("endpoint", endpoint, 512)?.trim_end_matches('/').to_owned();
+fn parse_endpoint(endpoint: &str, is_private: bool, domain: &str) -> Result<(String, String), ApiError> {
+    let endpoint = validate_text("endpoint", endpoint, 512)?.trim_end_matches('/').to_owned();
     let uri: Uri = endpoint.parse().map_err(|_| invalid("`endpoint` must be a valid URL."))?;
     let host = uri.host().unwrap_or_default().trim_end_matches('.').to_lowercase();
     if host.is_empty()
@@ -218,7 +224,7 @@ fn place(endpoint: &str, is_private: bool, domain: &str) -> Result<(String, Stri
     {
         return Err(invalid("`endpoint` must be a base URL, e.g. https://llm.example.org."));
     }
-    if let Some(vendor) = vendor_of(&host) {
+    if let Some(vendor) = find_vendor(&host) {
         return Err(invalid(format!(
             "`endpoint` points to the commercial provider {vendor}. Capacity bought from a provider cannot be resold."
         )));
@@ -228,7 +234,7 @@ fn place(endpoint: &str, is_private: bool, domain: &str) -> Result<(String, Stri
         Some("http") if is_private => {}
         _ => return Err(invalid("`endpoint` must start with https://.")),
     }
-    if !is_private && !is_below(&host, domain) {
+    if !is_private && !is_in_domain(&host, domain) {
         return Err(invalid(format!("`endpoint` must be within {domain}, the account's verified domain.")));
     }
     Ok((endpoint, host))
@@ -240,8 +246,9 @@ mod tests {
 
     #[test]
     fn an_endpoint_must_be_under_the_verified_domain_and_not_a_providers() {
-        let at =
-            |endpoint: &str, is_private: bool| place(endpoint, is_private, "example.org").map(|(endpoint, _)| endpoint);
+        let at = |endpoint: &str, is_private: bool| {
+            parse_endpoint(endpoint, is_private, "example.org").map(|(endpoint, _)| endpoint)
+        };
         assert_eq!(at("https://llm.Example.org:8443/", false).unwrap(), "https://llm.Example.org:8443");
         for wrong in [
             "https://example.com",

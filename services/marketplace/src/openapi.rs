@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 /// The callers that are allowed to use a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Who {
+pub(crate) enum RouteAccess {
     Anybody,
     Account,
     Admin,
@@ -16,12 +16,12 @@ pub(crate) enum Who {
 pub(crate) struct Route(
     pub(crate) &'static str,
     pub(crate) &'static str,
-    pub(crate) Who,
+    pub(crate) RouteAccess,
     pub(crate) &'static str,
     pub(crate) &'static [&'static str],
 );
 
-use Who::{Account, Admin, Anybody, Both};
+use RouteAccess::{Account, Admin, Anybody, Both};
 
 pub(crate) const ROUTES: [Route; 32] = [
     Route("get", "/health", Anybody, "Check the health of the service and its database", &[]),
@@ -182,7 +182,7 @@ pub(crate) fn document() -> Value {
     let mut paths: Map<String, Value> = Map::new();
     for route in &ROUTES {
         let methods = paths.entry(route.1).or_insert_with(|| json!({}));
-        methods[route.0] = described(route);
+        methods[route.0] = describe_route(route);
     }
     json!({
         "openapi": "3.1.0",
@@ -192,7 +192,7 @@ pub(crate) fn document() -> Value {
     })
 }
 
-fn described(Route(_, path, who, summary, fields): &Route) -> Value {
+fn describe_route(Route(_, path, who, summary, fields): &Route) -> Value {
     let mut operation = json!({
         "summary": summary,
         "responses": { "200": { "description": "Done" }, "default": { "description": "The request was rejected. `error` contains a code and a message" } },

@@ -1,24 +1,24 @@
 //! Issues and releases passes, each of which reserves part of a buyer's balance for one supplier.
 
-use crate::api_error::Refusal;
+use crate::api_error::ApiError;
 use crate::app::{Account, new_id};
 use market_protocol::PublicKey;
 use market_protocol::money::Price;
-use market_protocol::pass::{LASTING_S, Pass, VALID_S};
-use store::db::Change;
+use market_protocol::pass::{LIFETIME_S, LONG_LIFETIME_S, Pass};
+use store::db::DbTransaction;
 use store::db::sql::{Row, sql};
 
 /// The time after a pass expires during which usage can still be reported. The unspent amount is then released to the
 /// buyer.
-pub(crate) const TOLD_WITHIN_US: u64 = 24 * 3_600_000_000;
+pub(crate) const REPORT_GRACE_US: u64 = 24 * 3_600_000_000;
 
 /// The time without a heartbeat after which a supplier is no longer offered. Gateways send a heartbeat every 20
 /// seconds.
-pub(crate) const SILENT_US: u64 = 60_000_000;
+pub(crate) const HEARTBEAT_TIMEOUT_US: u64 = 60_000_000;
 
 /// An offer for which a pass can be issued.
 #[derive(Clone, Debug)]
-pub(crate) struct Offered {
+pub(crate) struct AvailableOffer {
     pub(crate) service: String,
     pub(crate) supplier: String,
     pub(crate) endpoint: String,
@@ -38,20 +38,20 @@ pub(crate) struct PassSize {
 /// Issues a pass for an offer, or extends the buyer's existing pass. Returns the pass and its unspent amount, or `None`
 /// if the balance is insufficient.
 pub(crate) async fn renew(
-    change: &mut Change,
+    change: &mut DbTransaction,
     buyer: &Account,
     key: &PublicKey,
-    offer: &Offered,
+    offer: &AvailableOffer,
     size: PassSize,
     now_us: u64,
-) -> Result<Option<(Pass, u64)>, Refusal> {
+) -> Result<Option<(Pass, u64)>, ApiError> {
     let text = "SELECT id, max_nano_usd, spent_nano_usd, is_released FROM passes WHERE buyer_id = $1 AND service_id = $2 AND public_key = $3 \
                 AND closed_us IS NULL";
-    let known = change.first(sql(text).bind(&*buyer.id).bind(&*offer.service).bind(&*key.to_string())).await?;
+    let known = change.fetch_optional(sql(text).bind(&*buyer.id).bind(&*offer.service).bind(&*key.to_string())).await?;
     let (id, max, spent, is_released) = match &known {
         Some(row) => {
-            let is_released = row.whole("is_released")? > 0;
-            (row.text("id")?, row.whole("max_nano_usd")?, row.whole("spent_nano_usd")?, is_released)
+            let is_released = row.unsigned("is_released")? > 0;
+            (row.text("id")?, row.unsigned("max_nano_usd")?, row.unsigned("spent_nano_usd")?, is_released)
         }
         None => (new_id()?, 0, 0, false),
     };
@@ -60,7 +60,7 @@ pub(crate) async fn renew(
     let mut more = size.nano_usd.saturating_sub(held);
     if size.may_be_less {
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
-        let free = change.first(sql(text).bind(&*buyer.id)).await?.map_or(Ok(0), |row| row.signed("free"))?;
+        let free = change.fetch_optional(sql(text).bind(&*buyer.id)).await?.map_or(Ok(0), |row| row.signed("free"))?;
         more = more.min(u64::try_from(free).unwrap_or(0));
     }
     let left = held + more;
@@ -70,7 +70,7 @@ pub(crate) async fn renew(
     }
     // Store the later expiration time of the long-lived pass, which the buyer keeps for marketplace outages.
     let max = spent + left;
-    let until_us = now_us + LASTING_S * 1_000_000;
+    let until_us = now_us + LONG_LIFETIME_S * 1_000_000;
     if known.is_some() {
         let text = "UPDATE passes SET max_nano_usd = $1, until_us = $2, is_released = 0, commission_percent = $3 WHERE id = $4";
         let pass = sql(text).bind(max).bind(until_us).bind(offer.price.commission_percent);
@@ -95,7 +95,7 @@ pub(crate) async fn renew(
         price: offer.price,
         max_nano_usd: max,
         buyer: *key,
-        until_s: now_us / 1_000_000 + VALID_S,
+        until_s: now_us / 1_000_000 + LIFETIME_S,
     };
     Ok(Some((pass, left)))
 }
@@ -104,16 +104,20 @@ pub(crate) async fn renew(
 /// buyers.
 ///
 /// Earlier responses are still paid, as far as the buyer's balance allows.
-pub(crate) async fn release_gone(change: &mut Change, buyer: Option<&str>, now_us: u64) -> Result<(), sqlx::Error> {
+pub(crate) async fn release_unavailable(
+    change: &mut DbTransaction,
+    buyer: Option<&str>,
+    now_us: u64,
+) -> Result<(), sqlx::Error> {
     let text = "SELECT p.id, p.buyer_id, p.max_nano_usd - p.spent_nano_usd AS left FROM passes p JOIN services s ON s.id = p.service_id \
                 WHERE p.closed_us IS NULL AND p.is_released = 0 AND (p.buyer_id = $1 OR $1 = '') \
                 AND (s.ended_us IS NOT NULL OR s.seen_us < $2) ORDER BY p.buyer_id, p.id LIMIT 500";
-    let gone = sql(text).bind(buyer.unwrap_or_default()).bind(now_us.saturating_sub(SILENT_US));
-    for row in change.all(gone).await? {
+    let gone = sql(text).bind(buyer.unwrap_or_default()).bind(now_us.saturating_sub(HEARTBEAT_TIMEOUT_US));
+    for row in change.fetch_all(gone).await? {
         let text = "UPDATE passes SET is_released = 1 WHERE id = $1 AND is_released = 0";
         if change.run(sql(text).bind(&*row.text("id")?)).await? > 0 {
             let text = "UPDATE users SET held = held - $1 WHERE id = $2";
-            change.run(sql(text).bind(row.whole("left")?).bind(&*row.text("buyer_id")?)).await?;
+            change.run(sql(text).bind(row.unsigned("left")?).bind(&*row.text("buyer_id")?)).await?;
         }
     }
     Ok(())
@@ -121,7 +125,7 @@ pub(crate) async fn release_gone(change: &mut Change, buyer: Option<&str>, now_u
 
 /// A pass as it is stored in the database.
 #[derive(Clone, Debug)]
-pub(crate) struct Issued {
+pub(crate) struct IssuedPass {
     pub(crate) id: String,
     pub(crate) buyer: String,
     pub(crate) supplier: String,
@@ -135,36 +139,37 @@ pub(crate) struct Issued {
 }
 
 /// Loads a pass, and locks it until the transaction ends.
-pub(crate) async fn lock(change: &mut Change, id: &str) -> Result<Option<Issued>, Refusal> {
+pub(crate) async fn lock(change: &mut DbTransaction, id: &str) -> Result<Option<IssuedPass>, ApiError> {
     change.run(sql("UPDATE passes SET reports = reports + 1 WHERE id = $1").bind(id)).await?;
     let text = "SELECT id, buyer_id, supplier_id, model, public_key, input_nano_usd_per_1k, output_nano_usd_per_1k, \
                 commission_percent, max_nano_usd, spent_nano_usd, is_released, closed_us FROM passes WHERE id = $1";
-    let Some(row) = change.first(sql(text).bind(id)).await? else { return Ok(None) };
-    let mut issued = issued(&row)?;
+    let Some(row) = change.fetch_optional(sql(text).bind(id)).await? else { return Ok(None) };
+    let mut issued = read_pass(&row)?;
     if issued.is_released {
         // Funds that other passes have reserved since the release are not available.
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
-        let free = change.first(sql(text).bind(&*issued.buyer)).await?.map_or(Ok(0), |row| row.signed("free"))?;
+        let free =
+            change.fetch_optional(sql(text).bind(&*issued.buyer)).await?.map_or(Ok(0), |row| row.signed("free"))?;
         issued.left = issued.left.min(u64::try_from(free).unwrap_or(0));
     }
     Ok(Some(issued))
 }
 
-fn issued(row: &Row) -> Result<Issued, sqlx::Error> {
-    let unreadable = |_| store::db::sql::unreadable("public_key", "is not a valid public key");
-    Ok(Issued {
+fn read_pass(row: &Row) -> Result<IssuedPass, sqlx::Error> {
+    let unreadable = |_| store::db::sql::decode_error("public_key", "is not a valid public key");
+    Ok(IssuedPass {
         id: row.text("id")?,
         buyer: row.text("buyer_id")?,
         supplier: row.text("supplier_id")?,
         model: row.text("model")?,
         key: PublicKey::parse(&row.text("public_key")?).map_err(unreadable)?,
         price: Price {
-            input_nano_usd_per_1k: row.whole("input_nano_usd_per_1k")?,
-            output_nano_usd_per_1k: row.whole("output_nano_usd_per_1k")?,
-            commission_percent: row.whole("commission_percent")?,
+            input_nano_usd_per_1k: row.unsigned("input_nano_usd_per_1k")?,
+            output_nano_usd_per_1k: row.unsigned("output_nano_usd_per_1k")?,
+            commission_percent: row.unsigned("commission_percent")?,
         },
-        left: row.whole("max_nano_usd")?.saturating_sub(row.whole("spent_nano_usd")?),
-        is_open: row.optional_whole("closed_us")?.is_none(),
-        is_released: row.whole("is_released")? > 0,
+        left: row.unsigned("max_nano_usd")?.saturating_sub(row.unsigned("spent_nano_usd")?),
+        is_open: row.optional_unsigned("closed_us")?.is_none(),
+        is_released: row.unsigned("is_released")? > 0,
     })
 }

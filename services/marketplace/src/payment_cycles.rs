@@ -1,7 +1,7 @@
 //! Finds accounts that pay each other in a cycle. Such accounts might be legitimate partners, or one party that poses
 //! as several.
 
-use crate::api_error::{Refusal, answer};
+use crate::api_error::{ApiError, json_response};
 use crate::app::Market;
 use axum::extract::State;
 use axum::response::Response;
@@ -11,18 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use store::db::sql::sql;
 
 /// Handles `GET /admin/circles`, which lists the groups of accounts with circular payments.
-pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
     let text = "SELECT buyer_id, supplier_id FROM trades WHERE state = 'paid' GROUP BY buyer_id, supplier_id";
-    let rows = market.database.all(sql(text)).await?;
+    let rows = market.database.fetch_all(sql(text)).await?;
     let pairs = rows.iter().map(|row| Ok((row.text("buyer_id")?, row.text("supplier_id")?)));
     let pairs: Vec<(String, String)> = pairs.collect::<Result<_, sqlx::Error>>()?;
-    Ok(answer(StatusCode::OK, &json!({ "circles": circles(&pairs) })))
+    Ok(json_response(StatusCode::OK, &json!({ "circles": find_cycles(&pairs) })))
 }
 
 /// Returns the groups in which each account has paid every other account, directly or indirectly. These are the
 /// strongly connected components of the payment graph.
-fn circles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
+fn find_cycles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
     let (mut pays, mut paid_by): (Graph<'_>, Graph<'_>) = (BTreeMap::new(), BTreeMap::new());
     for (buyer, supplier) in pairs {
         pays.entry(buyer).or_default().insert(supplier);
@@ -33,12 +33,12 @@ fn circles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
     let mut seen = BTreeSet::new();
     let mut done = Vec::new();
     for account in pays.keys() {
-        reach(&pays, account, &mut seen, &mut done);
+        visit(&pays, account, &mut seen, &mut done);
     }
     let mut seen = BTreeSet::new();
     let groups = done.into_iter().rev().map(|account| {
         let mut group = Vec::new();
-        reach(&paid_by, account, &mut seen, &mut group);
+        visit(&paid_by, account, &mut seen, &mut group);
         group.sort_unstable();
         group
     });
@@ -48,7 +48,7 @@ fn circles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
 type Graph<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 /// Visits all unseen accounts that are reachable from `from` depth-first, and appends them to `done` in postorder.
-fn reach<'a>(graph: &Graph<'a>, from: &'a str, seen: &mut BTreeSet<&'a str>, done: &mut Vec<&'a str>) {
+fn visit<'a>(graph: &Graph<'a>, from: &'a str, seen: &mut BTreeSet<&'a str>, done: &mut Vec<&'a str>) {
     let mut path = vec![(from, false)];
     while let Some((account, is_left)) = path.pop() {
         if is_left {
@@ -75,7 +75,7 @@ mod tests {
     fn only_accounts_that_pay_each_other_are_detected() {
         let pairs = [("a", "b"), ("b", "c"), ("c", "a"), ("c", "d"), ("d", "e"), ("f", "a"), ("g", "h"), ("h", "g")];
         let pairs = pairs.map(|(buyer, supplier)| (buyer.to_owned(), supplier.to_owned()));
-        let mut found = circles(&pairs);
+        let mut found = find_cycles(&pairs);
         found.sort();
         assert_eq!(found, [vec!["a", "b", "c"], vec!["g", "h"]]);
     }

@@ -1,6 +1,6 @@
 //! Maps routes to their handlers. `openapi.rs` documents the same routes.
 
-use crate::api_error::{answer, not_found, refused};
+use crate::api_error::{json_response, not_found, reject};
 use crate::{
     accounting, accounts, app::Market, discovery, gateways, health, models, offers, openapi, payment_cycles, statement,
     telemetry, usage,
@@ -20,27 +20,27 @@ const BODY_MAX: usize = 1 << 20;
 /// handlers need the client's address.
 pub fn router(market: Market) -> Router {
     Router::new()
-        .route("/health", get(alive))
-        .route("/openapi.json", get(async || answer(StatusCode::OK, &openapi::document())))
+        .route("/health", get(health_check))
+        .route("/openapi.json", get(async || json_response(StatusCode::OK, &openapi::document())))
         .route("/users", get(accounts::list).post(accounts::create))
         .route("/users/me", get(accounts::me))
         .route("/users/me/gateway-key", put(accounts::set_gateway_key))
-        .route("/users/me/key", post(accounts::renew_key))
+        .route("/users/me/key", post(accounts::rotate_key))
         .route("/users/{id}/key", post(accounts::replace_key).delete(accounts::revoke_key))
         .route("/users/{id}/keys", get(gateways::keys))
-        .route("/users/{id}/proof", post(accounts::prove))
+        .route("/users/{id}/proof", post(accounts::verify_email))
         .route("/models", get(models::list))
         .route("/models/{name}", put(models::add).delete(models::remove))
         .route("/services", get(offers::list).post(offers::publish))
-        .route("/services/alive", post(offers::alive))
-        .route("/services/{id}", delete(offers::end))
+        .route("/services/alive", post(offers::heartbeat))
+        .route("/services/{id}", delete(offers::withdraw))
         .route("/providers", get(offers::providers))
         .route("/v1/marketplace/discover", post(discovery::discover))
         .route("/v1/marketplace/health", post(health::report))
         .route("/v1/marketplace/usage", post(usage::report))
         .route("/usage", get(usage::list).post(usage::report))
         .route("/usage/summary", get(usage::summary))
-        .route("/v1/telemetry", post(telemetry::take))
+        .route("/v1/telemetry", post(telemetry::record_heartbeat))
         .route("/v1/telemetry/stats", get(telemetry::stats))
         .route("/admin/credit", post(accounting::credit))
         .route("/admin/payout", post(accounting::payout))
@@ -49,7 +49,7 @@ pub fn router(market: Market) -> Router {
         .route("/admin/circles", get(payment_cycles::list))
         .fallback(async || not_found("The endpoint"))
         .method_not_allowed_fallback(async || {
-            refused(
+            reject(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "method_not_allowed",
                 "This endpoint does not support the HTTP method of the request.",
@@ -60,12 +60,12 @@ pub fn router(market: Market) -> Router {
 }
 
 /// Handles `GET /health`, which checks that the service and its database are available.
-async fn alive(State(market): State<Market>) -> Response {
-    match market.database.first(sql("SELECT 1 AS one")).await {
-        Ok(_) => answer(
+async fn health_check(State(market): State<Market>) -> Response {
+    match market.database.fetch_optional(sql("SELECT 1 AS one")).await {
+        Ok(_) => json_response(
             StatusCode::OK,
-            &json!({ "status": "ok", "version": env!("CARGO_PKG_VERSION"), "accounts": market.config.accounts() }),
+            &json!({ "status": "ok", "version": env!("CARGO_PKG_VERSION"), "accounts": market.config.signup_mode() }),
         ),
-        Err(cause) => crate::api_error::Refusal::from(cause).into_response(),
+        Err(cause) => crate::api_error::ApiError::from(cause).into_response(),
     }
 }

@@ -1,6 +1,6 @@
 //! Rate limits unauthenticated requests by IP address. The addresses are kept only in memory, and only for one minute.
 
-use crate::api_error::{Refusal, refused};
+use crate::api_error::{ApiError, reject};
 use http::StatusCode;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -11,10 +11,10 @@ const PER_MINUTE: u32 = 20;
 const ADDRESSES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Signups(Mutex<(u64, HashMap<IpAddr, u32>)>);
+pub(crate) struct SignupLimiter(Mutex<(u64, HashMap<IpAddr, u32>)>);
 
-impl Signups {
-    pub(crate) fn admit(&self, address: IpAddr, wall_us: u64) -> Result<(), Refusal> {
+impl SignupLimiter {
+    pub(crate) fn admit(&self, address: IpAddr, wall_us: u64) -> Result<(), ApiError> {
         let minute = wall_us / 60_000_000;
         let mut counts = self.0.lock();
         if counts.0 != minute {
@@ -27,7 +27,7 @@ impl Signups {
             counts.1.entry(address).and_modify(|count| *count += 1).or_insert(1).to_owned()
         };
         if count > PER_MINUTE {
-            return Err(refused(
+            return Err(reject(
                 StatusCode::TOO_MANY_REQUESTS,
                 "too_many",
                 format!(
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn an_address_is_rate_limited_for_the_rest_of_the_minute() {
-        let signups = Signups::default();
+        let signups = SignupLimiter::default();
         let one = IpAddr::from([10, 0, 0, 1]);
         assert!((0..PER_MINUTE).all(|_| signups.admit(one, 5).is_ok()));
         assert_eq!(signups.admit(one, 59_000_000).unwrap_err().status, 429);

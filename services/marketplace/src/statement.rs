@@ -1,6 +1,6 @@
 //! Implements `GET /admin/statement`, the monthly statement of purchases by buyer and supplier for accounting.
 
-use crate::api_error::{Asked, Refusal, answer, asked, invalid};
+use crate::api_error::{ApiError, QueryResult, invalid, json_response, parse_query};
 use crate::app::Market;
 use crate::config::Config;
 use crate::schema::SCHEMA;
@@ -39,7 +39,7 @@ pub(crate) struct Period {
 
 /// The totals for one combination of buyer, supplier and model.
 #[derive(Clone, Debug, PartialEq)]
-struct Line {
+struct StatementRow {
     names: [String; 5],
     counts: [u64; 3],
     cost: u64,
@@ -49,15 +49,15 @@ struct Line {
 pub(crate) async fn show(
     State(market): State<Market>,
     headers: HeaderMap,
-    period: Asked<Period>,
-) -> Result<Response, Refusal> {
+    period: QueryResult<Period>,
+) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
-    let Period { month, format } = asked(period)?;
+    let Period { month, format } = parse_query(period)?;
     let lines = lines(&market.database, &month).await?;
     match format.as_str() {
         "" | "json" => {
             let rows: Vec<Value> = lines.iter().map(|line| line.json(&month)).collect();
-            Ok(answer(StatusCode::OK, &json!({ "month": month, "statement": rows })))
+            Ok(json_response(StatusCode::OK, &json!({ "month": month, "statement": rows })))
         }
         "csv" => {
             let name = format!("attachment; filename=\"marketplace-{month}.csv\"");
@@ -73,7 +73,7 @@ pub(crate) async fn show(
 ///
 /// # Errors
 /// Returns an error if the database is unavailable or `month` is invalid.
-pub async fn of(config: &Config, month: &str) -> anyhow::Result<String> {
+pub async fn export_csv(config: &Config, month: &str) -> anyhow::Result<String> {
     let database = Database::open_with(&config.database_address()?, SCHEMA).await?;
     database.prepare().await?;
     let lines = lines(&database, month).await.map_err(|refusal| anyhow::anyhow!(refusal.message))?;
@@ -82,28 +82,29 @@ pub async fn of(config: &Config, month: &str) -> anyhow::Result<String> {
 }
 
 /// Loads the payments in a UTC month such as `2026-12`, grouped by buyer, supplier and model.
-async fn lines(database: &Database, month: &str) -> Result<Vec<Line>, Refusal> {
-    let [from_us, to_us] = span(month).ok_or_else(|| invalid("`month` must have the format YYYY-MM, e.g. 2026-12."))?;
+async fn lines(database: &Database, month: &str) -> Result<Vec<StatementRow>, ApiError> {
+    let [from_us, to_us] =
+        month_range(month).ok_or_else(|| invalid("`month` must have the format YYYY-MM, e.g. 2026-12."))?;
     let text = "SELECT b.display_name AS buyer, b.email AS buyer_email, s.display_name AS supplier, s.email AS supplier_email, t.model, \
                 count(*) AS answers, CAST(sum(t.prompt_tokens) AS BIGINT) AS prompt, CAST(sum(t.completion_tokens) AS BIGINT) AS completion, \
                 CAST(sum(t.cost_nano_usd) AS BIGINT) AS cost, CAST(sum(t.commission_nano_usd) AS BIGINT) AS commission \
                 FROM trades t JOIN users b ON b.id = t.buyer_id JOIN users s ON s.id = t.supplier_id \
                 WHERE t.at_us >= $1 AND t.at_us < $2 AND t.state IN ('paid', 'cut') GROUP BY 1, 2, 3, 4, 5 ORDER BY 1, 2, 3, 4, 5";
-    let rows = database.all(sql(text).bind(from_us).bind(to_us)).await?;
-    Ok(rows.iter().map(Line::read).collect::<Result<_, _>>()?)
+    let rows = database.fetch_all(sql(text).bind(from_us).bind(to_us)).await?;
+    Ok(rows.iter().map(StatementRow::read).collect::<Result<_, _>>()?)
 }
 
-impl Line {
+impl StatementRow {
     fn read(row: &Row) -> Result<Self, sqlx::Error> {
         let names = ["buyer", "buyer_email", "supplier", "supplier_email", "model"].map(|name| row.text(name));
-        let counts = ["answers", "prompt", "completion"].map(|name| row.whole(name));
+        let counts = ["answers", "prompt", "completion"].map(|name| row.unsigned(name));
         let [a, b, c, d, e] = names;
         let [f, g, h] = counts;
         Ok(Self {
             names: [a?, b?, c?, d?, e?],
             counts: [f?, g?, h?],
-            cost: row.whole("cost")?,
-            commission: row.whole("commission")?,
+            cost: row.unsigned("cost")?,
+            commission: row.unsigned("commission")?,
         })
     }
 
@@ -140,10 +141,10 @@ impl Line {
 }
 
 /// Formats the statement as CSV, with a byte order mark so that spreadsheets detect the encoding.
-fn csv(month: &str, lines: &[Line]) -> String {
+fn csv(month: &str, lines: &[StatementRow]) -> String {
     let mut text = format!("\u{feff}{}\r\n", COLUMNS.join(","));
     for line in lines {
-        let cells = line.cells(month).map(|cell| written(&cell));
+        let cells = line.cells(month).map(|cell| escape_cell(&cell));
         text.push_str(&cells.join(","));
         text.push_str("\r\n");
     }
@@ -151,7 +152,7 @@ fn csv(month: &str, lines: &[Line]) -> String {
 }
 
 /// Escapes a CSV cell, and prevents spreadsheets from interpreting it as a formula.
-fn written(cell: &str) -> String {
+fn escape_cell(cell: &str) -> String {
     let formula = if cell.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
     if formula.is_empty() && !cell.contains([',', '"', '\n', '\r', ';']) {
         return cell.to_owned();
@@ -165,7 +166,7 @@ fn dollars(nano_usd: u64) -> String {
 }
 
 /// Returns the start and end of a UTC month, in microseconds since the Unix epoch.
-fn span(month: &str) -> Option<[u64; 2]> {
+fn month_range(month: &str) -> Option<[u64; 2]> {
     let (year, number) = month.split_once('-')?;
     let (year, number): (i32, u8) = (year.parse().ok()?, number.parse().ok()?);
     let first = Month::try_from(number).ok()?;
@@ -184,10 +185,13 @@ mod tests {
 
     #[test]
     fn a_month_spans_its_days_and_cells_stay_text() {
-        assert_eq!(span("1970-01"), Some([0, 31 * 86_400_000_000]));
-        assert_eq!(span("2026-12").map(|[from, to]| (to - from) / 86_400_000_000), Some(31));
-        assert_eq!((span("2026-13"), span("December"), span("1969-12")), (None, None, None));
-        assert_eq!(written("=1+1"), "\"'=1+1\"");
-        assert_eq!((written("R&D, Ulm"), dollars(12_600_000)), ("\"R&D, Ulm\"".to_owned(), "0.012600000".to_owned()));
+        assert_eq!(month_range("1970-01"), Some([0, 31 * 86_400_000_000]));
+        assert_eq!(month_range("2026-12").map(|[from, to]| (to - from) / 86_400_000_000), Some(31));
+        assert_eq!((month_range("2026-13"), month_range("December"), month_range("1969-12")), (None, None, None));
+        assert_eq!(escape_cell("=1+1"), "\"'=1+1\"");
+        assert_eq!(
+            (escape_cell("R&D, Ulm"), dollars(12_600_000)),
+            ("\"R&D, Ulm\"".to_owned(), "0.012600000".to_owned())
+        );
     }
 }

@@ -1,70 +1,76 @@
 //! Periodically closes expired passes, and responses that only one side has reported.
 
-use crate::accounts::UNPROVEN_US;
-use crate::api_error::Refusal;
+use crate::accounts::UNVERIFIED_TTL_US;
+use crate::api_error::ApiError;
 use crate::app::Market;
-use crate::health::LATELY_US;
-use crate::passes::{TOLD_WITHIN_US, lock, release_gone};
-use crate::usage::{Owed, Owing, record};
+use crate::health::REPORT_TTL_US;
+use crate::passes::{REPORT_GRACE_US, lock, release_unavailable};
+use crate::usage::{AccountDelta, AccountDeltas, record};
 use jobs::{Job, Jobs, Schedule};
-use market_protocol::money::{Shares, Tokens};
+use market_protocol::money::{BalanceChanges, Tokens};
 use std::time::Duration;
 use store::db::sql::sql;
 
-const EVERY: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The interval between attempts to set up the schema while the database is unavailable.
-const PREPARED_EVERY: Duration = Duration::from_secs(2);
+const SCHEMA_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum number of rows that are processed in one transaction.
-const AT_ONCE: u64 = 500;
+const BATCH_SIZE: u64 = 500;
 
 impl Market {
     /// Starts the job that closes expired passes and reports. Several processes may run it.
     pub fn start_sweeps(&self, jobs: &Jobs) {
         // A database that was down at startup gets its tables as soon as it responds.
-        jobs.schedule(Job::new("schema-setup"), Schedule::until_success(PREPARED_EVERY), self.clone(), |market| {
-            Box::pin(async move { Ok(market.database.prepare().await?) })
-        });
-        jobs.schedule(Job::new("pass-expiry"), Schedule::every(EVERY), self.clone(), |market| {
+        jobs.schedule(
+            Job::new("schema-setup"),
+            Schedule::until_success(SCHEMA_RETRY_INTERVAL),
+            self.clone(),
+            |market| Box::pin(async move { Ok(market.database.prepare().await?) }),
+        );
+        jobs.schedule(Job::new("pass-expiry"), Schedule::every(SWEEP_INTERVAL), self.clone(), |market| {
             Box::pin(async move { Ok(market.sweep(base::clock::wall_us()).await.map_err(|refusal| refusal.message)?) })
         });
     }
 
-    pub(crate) async fn sweep(&self, now_us: u64) -> Result<(), Refusal> {
+    pub(crate) async fn sweep(&self, now_us: u64) -> Result<(), ApiError> {
         // Delete unverified accounts. Nothing refers to them, and each of them stores a person's email address.
         let text = "DELETE FROM users WHERE proven_us IS NULL AND made_us < $1";
-        self.database.run(sql(text).bind(now_us.saturating_sub(UNPROVEN_US))).await?;
-        self.database.run(sql("DELETE FROM trials WHERE at_us < $1").bind(now_us.saturating_sub(LATELY_US))).await?;
+        self.database.run(sql(text).bind(now_us.saturating_sub(UNVERIFIED_TTL_US))).await?;
+        self.database
+            .run(sql("DELETE FROM trials WHERE at_us < $1").bind(now_us.saturating_sub(REPORT_TTL_US)))
+            .await?;
         let mut change = self.database.begin().await?;
-        release_gone(&mut change, None, now_us).await?;
+        release_unavailable(&mut change, None, now_us).await?;
         change.commit().await?;
-        let before = now_us.saturating_sub(TOLD_WITHIN_US);
+        let before = now_us.saturating_sub(REPORT_GRACE_US);
         while self.close_unsigned(before, now_us).await? + self.close_passes(before, now_us).await? > 0 {}
         Ok(())
     }
 
     /// Closes the responses that a supplier reported but the buyer did not report within a day. Nothing is paid, and
     /// each response is recorded against the buyer.
-    async fn close_unsigned(&self, before: u64, now_us: u64) -> Result<usize, Refusal> {
+    async fn close_unsigned(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT r.pass_id, r.request_id, r.prompt_tokens, r.completion_tokens FROM usage_reports r \
                     WHERE r.at_us < $1 AND r.side = 'supplier' \
                     AND NOT EXISTS (SELECT 1 FROM trades t WHERE t.pass_id = r.pass_id AND t.request_id = r.request_id) \
                     ORDER BY r.pass_id, r.request_id LIMIT $2";
-        let rows = self.database.all(sql(text).bind(before).bind(AT_ONCE)).await?;
+        let rows = self.database.fetch_all(sql(text).bind(before).bind(BATCH_SIZE)).await?;
         let mut change = self.database.begin().await?;
-        let mut owed = Owed::default();
+        let mut owed = AccountDeltas::default();
         for row in &rows {
             let pass = row.text("pass_id")?;
             let request = row.text("request_id")?;
             let Some(pass) = lock(&mut change, &pass).await? else { continue };
             let text = "SELECT state FROM trades WHERE pass_id = $1 AND request_id = $2";
-            if change.first(sql(text).bind(&*pass.id).bind(&*request)).await?.is_some() {
+            if change.fetch_optional(sql(text).bind(&*pass.id).bind(&*request)).await?.is_some() {
                 continue;
             }
-            let tokens = Tokens { prompt: row.whole("prompt_tokens")?, completion: row.whole("completion_tokens")? };
-            record(&mut change, &pass, &request, "unsigned", tokens, Shares::default(), now_us).await?;
-            owed.of(&pass.buyer).add(Owing { answers: 1, unsigned: 1, ..Owing::default() });
+            let tokens =
+                Tokens { prompt: row.unsigned("prompt_tokens")?, completion: row.unsigned("completion_tokens")? };
+            record(&mut change, &pass, &request, "unsigned", tokens, BalanceChanges::default(), now_us).await?;
+            owed.entry(&pass.buyer).add(AccountDelta { answers: 1, unsigned: 1, ..AccountDelta::default() });
         }
         owed.pay(&mut change).await?;
         change.commit().await?;
@@ -72,17 +78,17 @@ impl Market {
     }
 
     /// Closes the passes that expired more than a day ago, and releases their unspent funds.
-    async fn close_passes(&self, before: u64, now_us: u64) -> Result<usize, Refusal> {
+    async fn close_passes(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT id FROM passes WHERE closed_us IS NULL AND until_us < $1 ORDER BY id LIMIT $2";
-        let rows = self.database.all(sql(text).bind(before).bind(AT_ONCE)).await?;
+        let rows = self.database.fetch_all(sql(text).bind(before).bind(BATCH_SIZE)).await?;
         let mut change = self.database.begin().await?;
-        let mut owed = Owed::default();
+        let mut owed = AccountDeltas::default();
         for row in &rows {
             let Some(pass) = lock(&mut change, &row.text("id")?).await? else { continue };
             let text = "UPDATE passes SET closed_us = $1 WHERE id = $2 AND closed_us IS NULL AND until_us < $3";
             if change.run(sql(text).bind(now_us).bind(&*pass.id).bind(before)).await? > 0 {
                 let left = if pass.is_released { 0 } else { i64::try_from(pass.left).unwrap_or(i64::MAX) };
-                owed.of(&pass.buyer).add(Owing { released: left, ..Owing::default() });
+                owed.entry(&pass.buyer).add(AccountDelta { released: left, ..AccountDelta::default() });
             }
         }
         owed.pay(&mut change).await?;

@@ -1,6 +1,6 @@
 //! Collects telemetry on the number and versions of running gateways. IP addresses are not stored.
 
-use crate::api_error::{Refusal, answer, invalid, read};
+use crate::api_error::{ApiError, invalid, json_response, read};
 use crate::app::Market;
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, State};
@@ -26,11 +26,11 @@ struct Heartbeat {
 }
 
 /// Handles `POST /v1/telemetry`, which requires no key. The response contains the latest gateway version.
-pub(crate) async fn take(
+pub(crate) async fn record_heartbeat(
     State(market): State<Market>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let now_us = wall_us();
     market.signups.admit(from.ip(), now_us)?;
     let Heartbeat { install_id, version, platform, database, nodes } = read(&body)?;
@@ -51,27 +51,27 @@ pub(crate) async fn take(
     let text = "INSERT INTO installation_days (day, id) VALUES ($1, $2) ON CONFLICT (day, id) DO NOTHING";
     change.run(sql(text).bind(now_us / DAY_US).bind(&*install_id)).await?;
     change.commit().await?;
-    Ok(answer(StatusCode::OK, &json!({ "newest_version": market.config.newest_version })))
+    Ok(json_response(StatusCode::OK, &json!({ "newest_version": market.config.newest_version })))
 }
 
 /// Handles `GET /v1/telemetry/stats`, which counts the active installations per day and per week. Weeks start on
 /// Monday.
-pub(crate) async fn stats(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn stats(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
     let today = wall_us() / DAY_US;
     // The Unix epoch was a Thursday, so weeks need an offset of three days.
     let counted = async |per: u64, offset: u64, last: u64| {
         let text = "SELECT (day + $1) / $2 AS span, count(DISTINCT id) AS active FROM installation_days WHERE day > $3 GROUP BY 1 ORDER BY 1 DESC";
-        let rows = market.database.all(sql(text).bind(offset).bind(per).bind(today.saturating_sub(last))).await?;
+        let rows = market.database.fetch_all(sql(text).bind(offset).bind(per).bind(today.saturating_sub(last))).await?;
         let rows = rows.iter().map(|row| {
-            let first = (row.whole("span")? * per).saturating_sub(offset);
-            Ok(json!({ "from": day_name(first), "active": row.whole("active")? }))
+            let first = (row.unsigned("span")? * per).saturating_sub(offset);
+            Ok(json!({ "from": day_name(first), "active": row.unsigned("active")? }))
         });
         rows.collect::<Result<Vec<_>, sqlx::Error>>()
     };
     let days = counted(1, 0, 30).await?;
     let weeks = counted(7, 3, 84).await?;
-    Ok(answer(StatusCode::OK, &json!({ "days": days, "weeks": weeks })))
+    Ok(json_response(StatusCode::OK, &json!({ "days": days, "weeks": weeks })))
 }
 
 /// Formats a number of days since the Unix epoch as a date, e.g. `2026-12-21`.

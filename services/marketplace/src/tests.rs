@@ -20,7 +20,7 @@ use tower::ServiceExt;
 const ADMIN: &str = "mka_the-admin-of-the-tests";
 const DAY_US: u64 = 86_400_000_000;
 
-struct Scene {
+struct Fixture {
     market: Market,
     /// The seeds of the signing keys of the users' gateways.
     seeds: Mutex<Vec<[u8; 32]>>,
@@ -34,7 +34,7 @@ struct User {
     signs: SigningKey,
 }
 
-impl Scene {
+impl Fixture {
     async fn new(database_url: Option<String>, change: impl FnOnce(&mut Config)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let url = database_url.unwrap_or_else(|| format!("sqlite:{}", dir.path().join("m.db").display()));
@@ -76,8 +76,8 @@ impl Scene {
         let seed: [u8; 32] = std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(1));
         let [id, key] = ["id", "api_key"].map(|field| made[field].as_str().unwrap().to_owned());
         self.seeds.lock().unwrap().push(seed);
-        let user = User { id, key, signs: SigningKey::of(&seed) };
-        self.done("PUT", "/users/me/gateway-key", &user.key, json!({ "public_key": user.signs.public() })).await;
+        let user = User { id, key, signs: SigningKey::from_seed(&seed) };
+        self.done("PUT", "/users/me/gateway-key", &user.key, json!({ "public_key": user.signs.public_key() })).await;
         if usd > 0.0 {
             let credit = json!({ "user_id": user.id, "usd": usd, "reference": format!("first of {name}") });
             self.done("POST", "/admin/credit", ADMIN, credit).await;
@@ -106,13 +106,13 @@ impl Scene {
         let best = &found["providers"][0];
         let endpoint = best["endpoint"].as_str().unwrap();
         let now_s = base::clock::wall_us() / 1_000_000;
-        Pass::open(best["pass"].as_str().unwrap(), &self.market.signing.public(), endpoint, now_s).unwrap()
+        Pass::verify(best["pass"].as_str().unwrap(), &self.market.signing.public_key(), endpoint, now_s).unwrap()
     }
 
     /// Returns the buyer's signature for a request, in the form that a supplier reports it.
     fn asked(&self, pass: &Pass, request: &str) -> Value {
-        let keys = self.seeds.lock().unwrap().iter().map(SigningKey::of).collect::<Vec<_>>();
-        let buyer = keys.iter().find(|key| key.public() == pass.buyer).unwrap();
+        let keys = self.seeds.lock().unwrap().iter().map(SigningKey::from_seed).collect::<Vec<_>>();
+        let buyer = keys.iter().find(|key| key.public_key() == pass.buyer).unwrap();
         let asked = market_protocol::pass::Request { pass: &pass.id, id: request, body: "00", at_s: 5 };
         json!({ "body": "00", "at_s": 5, "signature": asked.sign(buyer) })
     }
@@ -139,10 +139,10 @@ impl Scene {
     }
 }
 
-async fn on_both(test: impl AsyncFn(Scene)) {
-    test(Scene::new(None, |_| ()).await).await;
+async fn on_both(test: impl AsyncFn(Fixture)) {
+    test(Fixture::new(None, |_| ()).await).await;
     let server = PostgresServer::start().unwrap();
-    test(Scene::new(Some(server.create("market").unwrap()), |_| ()).await).await;
+    test(Fixture::new(Some(server.create("market").unwrap()), |_| ()).await).await;
 }
 
 #[tokio::test]
@@ -362,7 +362,7 @@ async fn only_paying_buyers_rate_a_supplier() {
 async fn a_public_marketplace_verifies_an_address_with_a_code() {
     let mails = tempfile::tempdir().unwrap();
     let mail = mails.path().join("mail");
-    let scene = Scene::new(None, |config| {
+    let scene = Fixture::new(None, |config| {
         config.private = false;
         config.mail_command = format!("tee {}", mail.display());
     })
@@ -407,7 +407,7 @@ async fn telemetry_counts_installations_and_reports_a_newer_version() {
 
 #[tokio::test]
 async fn every_route_is_documented_and_requires_its_key() {
-    let scene = Scene::new(None, |_| ()).await;
+    let scene = Fixture::new(None, |_| ()).await;
     let described = scene.done("GET", "/openapi.json", "", Value::Null).await;
     let mut open = Vec::new();
     for openapi::Route(method, path, ..) in &openapi::ROUTES {
@@ -433,7 +433,7 @@ async fn every_route_is_documented_and_requires_its_key() {
 
 #[tokio::test]
 async fn the_statement_lists_buyers_and_suppliers_and_internal_trades_have_no_fee() {
-    let test = async |scene: Scene| {
+    let test = async |scene: Fixture| {
         let buyer = scene.user("buyer", 10.0).await;
         let seller = scene.user("=seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
@@ -460,9 +460,9 @@ async fn the_statement_lists_buyers_and_suppliers_and_internal_trades_have_no_fe
         scene.books_are_right().await;
     };
     let within_a_company = |config: &mut Config| config.commission_percent = Commission::Auto;
-    test(Scene::new(None, within_a_company).await).await;
+    test(Fixture::new(None, within_a_company).await).await;
     let server = PostgresServer::start().unwrap();
-    test(Scene::new(Some(server.create("finance").unwrap()), within_a_company).await).await;
+    test(Fixture::new(Some(server.create("finance").unwrap()), within_a_company).await).await;
 }
 
 #[tokio::test]
@@ -534,14 +534,14 @@ async fn a_rotated_or_revoked_key_is_rejected_immediately() {
 
 #[tokio::test]
 async fn an_open_company_marketplace_gives_any_client_an_account() {
-    let open = Scene::new(None, |config| config.open_accounts = true).await;
+    let open = Fixture::new(None, |config| config.open_accounts = true).await;
     assert_eq!(open.done("GET", "/health", "", Value::Null).await["accounts"], "open");
     let made = open.done("POST", "/users", "", json!({ "email": "ann@example.org" })).await;
     assert_eq!(
         open.done("GET", "/users/me", made["api_key"].as_str().unwrap(), Value::Null).await["balance_nano_usd"],
         0
     );
-    let closed = Scene::new(None, |_| ()).await;
+    let closed = Fixture::new(None, |_| ()).await;
     assert_eq!(closed.done("GET", "/health", "", Value::Null).await["accounts"], "by_admin");
     assert_eq!(closed.call("POST", "/users", "", json!({ "email": "ann@example.org" })).await.0, 403);
 }
@@ -552,7 +552,7 @@ async fn tables_are_created_when_the_database_starts_late() {
     let mut server = PostgresServer::start().unwrap();
     let url = server.create("late").unwrap();
     server.kill().unwrap();
-    let scene = Scene::new(Some(url), |_| ()).await;
+    let scene = Fixture::new(Some(url), |_| ()).await;
     assert_eq!(scene.call("GET", "/users", ADMIN, Value::Null).await.0, 503);
     scene.market.start_sweeps(&jobs::Jobs::default());
     server.restart().unwrap();

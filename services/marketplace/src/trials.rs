@@ -1,11 +1,11 @@
 //! Sends trial requests to suppliers at random times, to check that they respond and that their responses match their
 //! reference supplier's.
 
-use crate::api_error::Refusal;
+use crate::api_error::ApiError;
 use crate::app::{Account, Market, random};
-use crate::discovery::price_of;
+use crate::discovery::read_price;
 use crate::health;
-use crate::passes::{self, Offered, PassSize};
+use crate::passes::{self, AvailableOffer, PassSize};
 use crate::usage::{UsageReport, record_all};
 use base::clock::{boot_us, wall_us};
 use futures_util::future::join_all;
@@ -24,20 +24,20 @@ const ACCOUNT: &str = "trials";
 const DAY_US: u64 = 24 * 3_600_000_000;
 
 /// The maximum number of trials that start at the same time.
-const AT_ONCE: u64 = 100;
+const CONCURRENT_MAX: u64 = 100;
 
 /// The timeout for a trial request.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A supplier's response to a trial request.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Answer {
+struct TrialResponse {
     /// The names and arguments of the tool calls.
     tools: Vec<(String, Value)>,
     tokens: Tokens,
 }
 
-impl Answer {
+impl TrialResponse {
     fn read(bytes: &[u8]) -> Option<Self> {
         let said: Value = serde_json::from_slice(bytes).ok()?;
         let called = said["choices"][0]["message"]["tool_calls"].as_array().into_iter().flatten();
@@ -55,7 +55,7 @@ impl Answer {
 
 /// Builds a trial request with a predictable response. `number` selects the prompt, and whether the model should call a
 /// tool.
-fn question(model: &str, number: u64) -> Value {
+fn trial_request(model: &str, number: u64) -> Value {
     let a = number / 3 % 1_000;
     let b = number / 3_000 % 1_000;
     let text = match number % 3 {
@@ -81,52 +81,52 @@ impl Market {
         let Some(every_us) = DAY_US.checked_div(self.config.trials_per_day) else { return };
         let interval = Duration::from_micros(every_us / 2).min(Duration::from_secs(60));
         jobs.schedule(Job::new("supplier-trials"), Schedule::every(interval), self.clone(), |market| {
-            Box::pin(async move { Ok(market.try_those_due().await.map_err(|refusal| refusal.message)?) })
+            Box::pin(async move { Ok(market.run_due_trials().await.map_err(|refusal| refusal.message)?) })
         });
     }
 
     /// Returns the time of a supplier's next trial, which is random so that the supplier cannot predict it.
-    pub(crate) fn next_trial_us(&self, now_us: u64) -> Result<u64, Refusal> {
+    pub(crate) fn next_trial_us(&self, now_us: u64) -> Result<u64, ApiError> {
         let every_us = DAY_US.checked_div(self.config.trials_per_day).unwrap_or(DAY_US);
         Ok(now_us + u64::from_le_bytes(random()?) % (2 * every_us))
     }
 
-    async fn try_those_due(&self) -> Result<(), Refusal> {
+    async fn run_due_trials(&self) -> Result<(), ApiError> {
         let now_us = wall_us();
         let text = "SELECT s.* FROM services s JOIN users u ON u.id = $1 AND u.balance > u.held \
                     WHERE s.ended_us IS NULL AND s.trial_us < $2 ORDER BY s.trial_us, s.id LIMIT $3";
-        let rows = self.database.all(sql(text).bind(ACCOUNT).bind(now_us).bind(AT_ONCE)).await?;
+        let rows = self.database.fetch_all(sql(text).bind(ACCOUNT).bind(now_us).bind(CONCURRENT_MAX)).await?;
         let mut begun = Vec::new();
         for row in &rows {
             let text = "UPDATE services SET trial_us = $1 WHERE id = $2 AND trial_us = $3";
             let next = sql(text).bind(self.next_trial_us(now_us)?).bind(&*row.text("id")?);
             // Another process might have claimed this trial first.
-            if self.database.run(next.bind(row.whole("trial_us")?)).await? > 0 {
-                begun.push(self.try_one(row));
+            if self.database.run(next.bind(row.unsigned("trial_us")?)).await? > 0 {
+                begun.push(self.run_trial(row));
             }
         }
         join_all(begun).await.into_iter().collect()
     }
 
-    async fn try_one(&self, row: &Row) -> Result<(), Refusal> {
+    async fn run_trial(&self, row: &Row) -> Result<(), ApiError> {
         let now_us = wall_us();
-        let offered = offered(row, self.config.commission_percent())?;
+        let offered = read_offer(row, self.config.commission_percent())?;
         let text = "SELECT * FROM services WHERE endpoint = $1 AND model = $2 AND user_id <> $3 AND ended_us IS NULL ORDER BY id LIMIT 1";
         let reference = sql(text).bind(&*row.text("reference")?).bind(&*offered.model).bind(&*offered.supplier);
         let reference = self
             .database
-            .first(reference)
+            .fetch_optional(reference)
             .await?
             .as_ref()
-            .map(|row| self::offered(row, self.config.commission_percent()))
+            .map(|row| self::read_offer(row, self.config.commission_percent()))
             .transpose()?;
-        let question = question(&offered.model, u64::from_le_bytes(random()?)).to_string();
+        let question = trial_request(&offered.model, u64::from_le_bytes(random()?)).to_string();
         let asked_us = boot_us();
-        let Some(answer) = self.ask(&offered, &question).await? else { return Ok(()) };
+        let Some(answer) = self.send_trial(&offered, &question).await? else { return Ok(()) };
         let latency_ms = boot_us().saturating_sub(asked_us) / 1_000;
         let compared = match (&answer, &reference) {
             (Some(answer), Some(reference)) => {
-                self.ask(reference, &question).await?.flatten().map(|expected| (answer, expected))
+                self.send_trial(reference, &question).await?.flatten().map(|expected| (answer, expected))
             }
             _ => None,
         };
@@ -141,16 +141,16 @@ impl Market {
         let mut change = self.database.begin().await?;
         change.run(trial).await?;
         let of = [&*offered.supplier, &offered.endpoint, &offered.model, &row.text("region")?];
-        health::weigh(&mut change, of, self.database.is_server()).await?;
+        health::recompute(&mut change, of, self.database.is_server()).await?;
         Ok(change.commit().await?)
     }
 
     /// Sends one trial request and pays for it. Returns `None` if the funds are insufficient, and `Some(None)` if there
     /// was no usable response.
-    async fn ask(&self, of: &Offered, question: &str) -> Result<Option<Option<Answer>>, Refusal> {
+    async fn send_trial(&self, of: &AvailableOffer, question: &str) -> Result<Option<Option<TrialResponse>>, ApiError> {
         let signing = &self.trials;
         let now_us = wall_us();
-        let key = signing.public();
+        let key = signing.public_key();
         let buyer = Account {
             id: ACCOUNT.to_owned(),
             domain: String::new(),
@@ -167,13 +167,13 @@ impl Market {
         let id = crate::app::new_id()?;
         let at_s = now_us / 1_000_000;
         let body = hex::encode(Sha256::digest(question));
-        let said = Request { pass: &pass.id, id: &id, body: &body, at_s }.headers(&pass.seal(&self.signing), signing);
+        let said = Request { pass: &pass.id, id: &id, body: &body, at_s }.headers(&pass.sign(&self.signing), signing);
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
         let headers: HeaderMap = said.into_iter().filter_map(header).collect();
         let url = format!("{}/v1/chat/completions", of.endpoint);
-        let sent = self.suppliers.post(&url, headers, question.to_owned().into(), ANSWER_MAX).await;
+        let sent = self.suppliers.post(&url, headers, question.to_owned().into(), RESPONSE_TIMEOUT).await;
         let answer = match sent {
-            Ok((status, bytes)) if status.is_success() => Answer::read(&bytes),
+            Ok((status, bytes)) if status.is_success() => TrialResponse::read(&bytes),
             Ok((status, _)) => {
                 tracing::info!(endpoint = of.endpoint, %status, "a trial request to a supplier failed");
                 None
@@ -184,19 +184,19 @@ impl Market {
             }
         };
         if let Some(answer) = &answer {
-            record_all(self, &buyer, vec![UsageReport::bought(signing, (&id, &pass.id), answer.tokens)]).await?;
+            record_all(self, &buyer, vec![UsageReport::for_buyer(signing, (&id, &pass.id), answer.tokens)]).await?;
         }
         Ok(Some(answer))
     }
 }
 
-fn offered(row: &Row, percent: u64) -> Result<Offered, sqlx::Error> {
-    Ok(Offered {
+fn read_offer(row: &Row, percent: u64) -> Result<AvailableOffer, sqlx::Error> {
+    Ok(AvailableOffer {
         service: row.text("id")?,
         supplier: row.text("user_id")?,
         endpoint: row.text("endpoint")?,
         model: row.text("model")?,
-        price: price_of(row, percent)?,
+        price: read_price(row, percent)?,
         region: row.text("region")?,
     })
 }
@@ -212,16 +212,16 @@ mod tests {
             let usage = json!({ "prompt_tokens": 90, "completion_tokens": 12 });
             json!({ "choices": [{ "message": { "tool_calls": [call] } }], "usage": usage }).to_string()
         };
-        let answer = Answer::read(said(r#"{"a":1,"b":2}"#).as_bytes()).unwrap();
+        let answer = TrialResponse::read(said(r#"{"a":1,"b":2}"#).as_bytes()).unwrap();
         assert_eq!(answer.tools, [("add".to_owned(), json!({ "a": 1, "b": 2 }))]);
-        assert_eq!(answer, Answer::read(said(r#"{ "b": 2, "a": 1 }"#).as_bytes()).unwrap());
-        assert_ne!(answer, Answer::read(said(r#"{"a":1}"#).as_bytes()).unwrap());
-        assert_eq!(Answer::read(b"{}"), None, "who counts nothing cannot be compared");
+        assert_eq!(answer, TrialResponse::read(said(r#"{ "b": 2, "a": 1 }"#).as_bytes()).unwrap());
+        assert_ne!(answer, TrialResponse::read(said(r#"{"a":1}"#).as_bytes()).unwrap());
+        assert_eq!(TrialResponse::read(b"{}"), None, "who counts nothing cannot be compared");
     }
 
     #[test]
     fn trial_prompts_vary_and_require_a_tool_or_none() {
-        let text = |number: u64| question("m", number)["messages"][0]["content"].as_str().unwrap().to_owned();
+        let text = |number: u64| trial_request("m", number)["messages"][0]["content"].as_str().unwrap().to_owned();
         assert_eq!(text(3 * (17 + 1_000 * 25)), "What is 17 plus 25? Use a tool.");
         assert_eq!(text(1), "Look up the weather in the place with the postal code 10000.");
         assert_eq!(text(2), "Repeat this, and say nothing else: 0 0");

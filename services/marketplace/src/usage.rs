@@ -1,23 +1,23 @@
 //! Records and settles usage. Both the buyer and the supplier report each response, and the amount that they agree on
 //! is paid.
 
-use crate::accounting::{MARKETPLACE, enter};
-use crate::api_error::{Asked, Refusal, answer, asked, invalid, read, word};
+use crate::accounting::{MARKETPLACE, post_entries};
+use crate::api_error::{ApiError, QueryResult, invalid, json_response, parse_query, read, validate_text};
 use crate::app::{Account, Caller, Market};
-use crate::passes::{self, Issued};
+use crate::passes::{self, IssuedPass};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
-use market_protocol::money::{Shares, Tokens};
+use market_protocol::money::{BalanceChanges, Tokens};
 use market_protocol::pass::Request;
-use market_protocol::settlement::{Settlement, check_receipt, settle, sign_receipt};
+use market_protocol::settlement::{Settlement, settle, sign_receipt, verify_receipt};
 use market_protocol::{PublicKey, SigningKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use store::db::Change;
+use store::db::DbTransaction;
 use store::db::sql::{Row, sql};
 
 /// The maximum number of usage records per request.
@@ -30,9 +30,9 @@ const FROZEN_MAX: u64 = 3;
 ///
 /// Real users interrupt responses less often than this, but a buyer who underreports its usage would claim an
 /// interruption.
-const CUT_MAX: u64 = 25;
+const INTERRUPTED_MAX: u64 = 25;
 
-const PAGE: u64 = 1_000;
+const PAGE_SIZE: u64 = 1_000;
 
 /// One side's usage report for one response.
 #[derive(Debug, Deserialize)]
@@ -51,13 +51,13 @@ pub(crate) struct UsageReport {
     #[serde(default)]
     receipt: String,
     /// The supplier's proof that the buyer sent the request.
-    asked: Option<Asking>,
+    asked: Option<RequestSignature>,
 }
 
 /// The buyer's signature on a request, with the signed fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Asking {
+struct RequestSignature {
     body: String,
     at_s: u64,
     signature: String,
@@ -65,7 +65,7 @@ struct Asking {
 
 impl UsageReport {
     /// Creates a buyer's report for a response, including the signed receipt.
-    pub(crate) fn bought(buyer: &SigningKey, (request, pass): (&str, &str), tokens: Tokens) -> Self {
+    pub(crate) fn for_buyer(buyer: &SigningKey, (request, pass): (&str, &str), tokens: Tokens) -> Self {
         Self {
             request_id: request.to_owned(),
             pass_id: pass.to_owned(),
@@ -78,11 +78,11 @@ impl UsageReport {
         }
     }
 
-    fn was_asked(&self, buyer: &PublicKey) -> bool {
+    fn is_requested_by(&self, buyer: &PublicKey) -> bool {
         let asking = self.asked.as_ref();
-        asking.is_some_and(|Asking { body, at_s, signature }| {
+        asking.is_some_and(|RequestSignature { body, at_s, signature }| {
             let request = Request { pass: &self.pass_id, id: &self.request_id, body, at_s: *at_s };
-            request.is_signed(buyer, signature).is_ok()
+            request.verify_signature(buyer, signature).is_ok()
         })
     }
 }
@@ -96,7 +96,11 @@ enum Body {
 
 /// Handles `POST /v1/marketplace/usage` and `POST /usage`, which record usage reports. A duplicate record is counted
 /// once.
-pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
+pub(crate) async fn report(
+    State(market): State<Market>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
     let rows = match read::<Body>(&body) {
         Ok(Body::Many { rows }) => rows,
@@ -112,7 +116,7 @@ pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, bod
         return Err(invalid(format!("`rows` can contain at most {ROWS_MAX} records per request.")));
     }
     let shown = record_all(&market, &account, rows).await?;
-    Ok(answer(StatusCode::OK, &json!({ "acknowledged": shown.len(), "rows": shown })))
+    Ok(json_response(StatusCode::OK, &json!({ "acknowledged": shown.len(), "rows": shown })))
 }
 
 /// Records one account's usage reports in a transaction, and returns the state of each report.
@@ -120,13 +124,13 @@ pub(crate) async fn record_all(
     market: &Market,
     account: &Account,
     mut rows: Vec<UsageReport>,
-) -> Result<Vec<Value>, Refusal> {
+) -> Result<Vec<Value>, ApiError> {
     // Sort the reports so that concurrent requests lock passes in the same order.
     rows.sort_by(|a, b| (&a.pass_id, &a.request_id).cmp(&(&b.pass_id, &b.request_id)));
     let mut change = market.database.begin().await?;
     let now_us = wall_us();
     let mut shown = Vec::new();
-    let mut owed = Owed::default();
+    let mut owed = AccountDeltas::default();
     for row in &rows {
         let state = match record_report(&mut change, account, row, &mut owed, now_us).await? {
             Ok(state) => json!({ "request_id": row.request_id, "pass_id": row.pass_id, "state": state }),
@@ -144,14 +148,14 @@ pub(crate) async fn record_all(
 /// Records one side's report, and settles the response once both sides have reported. The inner result is the state of
 /// the response, or the reason that the report is invalid.
 async fn record_report(
-    change: &mut Change,
+    change: &mut DbTransaction,
     account: &Account,
     row: &UsageReport,
-    owed: &mut Owed,
+    owed: &mut AccountDeltas,
     now_us: u64,
-) -> Result<Result<&'static str, &'static str>, Refusal> {
+) -> Result<Result<&'static str, &'static str>, ApiError> {
     let tokens = Tokens { prompt: row.prompt_tokens, completion: row.completion_tokens };
-    if word("request_id", &row.request_id, 128).is_err() || tokens.prompt.max(tokens.completion) > 1 << 40 {
+    if validate_text("request_id", &row.request_id, 128).is_err() || tokens.prompt.max(tokens.completion) > 1 << 40 {
         return Ok(Err("the request ID or the token counts are invalid"));
     }
     let Some(pass) = passes::lock(change, &row.pass_id).await? else { return Ok(Err("the pass does not exist")) };
@@ -163,14 +167,14 @@ async fn record_report(
     if !row.model.is_empty() && row.model != pass.model {
         return Ok(Err("the pass was issued for a different model"));
     }
-    if side == "buyer" && check_receipt(&pass.key, &row.request_id, &pass.id, tokens, &row.receipt).is_err() {
+    if side == "buyer" && verify_receipt(&pass.key, &row.request_id, &pass.id, tokens, &row.receipt).is_err() {
         return Ok(Err("the receipt is not signed by the buyer's gateway"));
     }
     // Otherwise, a supplier could invent responses, which would count against the buyer as unreported.
-    if side == "supplier" && !row.was_asked(&pass.key) {
+    if side == "supplier" && !row.is_requested_by(&pass.key) {
         return Ok(Err("`asked` does not match the request that the buyer signed"));
     }
-    if let Some(state) = state_of(change, &pass.id, &row.request_id).await? {
+    if let Some(state) = trade_state(change, &pass.id, &row.request_id).await? {
         return Ok(Ok(state));
     }
     if !pass.is_open {
@@ -182,38 +186,42 @@ async fn record_report(
         sql(text).bind(&*pass.id).bind(&*row.request_id).bind(side).bind(tokens.prompt).bind(tokens.completion);
     change.run(report.bind(&*row.receipt).bind(now_us).bind(u64::from(row.cut))).await?;
     let text = "SELECT side, prompt_tokens, completion_tokens, is_cut FROM usage_reports WHERE pass_id = $1 AND request_id = $2 ORDER BY side";
-    let reported = change.all(sql(text).bind(&*pass.id).bind(&*row.request_id)).await?;
+    let reported = change.fetch_all(sql(text).bind(&*pass.id).bind(&*row.request_id)).await?;
     let [buyer, supplier] = &reported[..] else { return Ok(Ok("waiting")) };
-    let is_cut = buyer.whole("is_cut")? + supplier.whole("is_cut")? > 0;
-    let tokens = [tokens_of(buyer)?, tokens_of(supplier)?];
+    let is_cut = buyer.unsigned("is_cut")? + supplier.unsigned("is_cut")? > 0;
+    let tokens = [read_tokens(buyer)?, read_tokens(supplier)?];
     Ok(Ok(close(change, (&pass, &row.request_id), (tokens, is_cut), owed, now_us).await?))
 }
 
-async fn state_of(change: &mut Change, pass: &str, request: &str) -> Result<Option<&'static str>, sqlx::Error> {
+async fn trade_state(
+    change: &mut DbTransaction,
+    pass: &str,
+    request: &str,
+) -> Result<Option<&'static str>, sqlx::Error> {
     let text = "SELECT state FROM trades WHERE pass_id = $1 AND request_id = $2";
-    let Some(row) = change.first(sql(text).bind(pass).bind(request)).await? else { return Ok(None) };
+    let Some(row) = change.fetch_optional(sql(text).bind(pass).bind(request)).await? else { return Ok(None) };
     let state = row.text("state")?;
     Ok(["paid", "cut", "frozen", "unsigned"].into_iter().find(|known| *known == state))
 }
 
-fn tokens_of(row: &Row) -> Result<Tokens, sqlx::Error> {
-    Ok(Tokens { prompt: row.whole("prompt_tokens")?, completion: row.whole("completion_tokens")? })
+fn read_tokens(row: &Row) -> Result<Tokens, sqlx::Error> {
+    Ok(Tokens { prompt: row.unsigned("prompt_tokens")?, completion: row.unsigned("completion_tokens")? })
 }
 
 /// Settles a response that both sides have reported.
 async fn close(
-    change: &mut Change,
-    (pass, request): (&Issued, &str),
+    change: &mut DbTransaction,
+    (pass, request): (&IssuedPass, &str),
     (tokens, is_cut): ([Tokens; 2], bool),
-    owed: &mut Owed,
+    owed: &mut AccountDeltas,
     now_us: u64,
-) -> Result<&'static str, Refusal> {
+) -> Result<&'static str, ApiError> {
     let (state, cost) = match settle(pass.price, tokens, is_cut, pass.left) {
         Settlement::Paid(cost) => ("paid", cost),
         Settlement::Cut(cost) => ("cut", cost),
         Settlement::Frozen => ("frozen", 0),
     };
-    let shares = pass.price.shares(cost);
+    let shares = pass.price.balance_changes(cost);
     let [buyer, _] = tokens;
     record(change, pass, request, state, buyer, shares, now_us).await?;
     let total = shares.buyer.unsigned_abs();
@@ -225,30 +233,30 @@ async fn close(
             .await?;
         let entries =
             [(&*pass.buyer, shares.buyer), (&*pass.supplier, shares.supplier), (MARKETPLACE, shares.commission)];
-        enter(change, &format!("answer:{}:{request}", pass.id), "answer", &entries, now_us).await?;
+        post_entries(change, &format!("answer:{}:{request}", pass.id), "answer", &entries, now_us).await?;
     }
     if state != "paid" {
-        part(change, pass, now_us).await?;
+        separate_if_disputed(change, pass, now_us).await?;
     }
-    owed.of(&pass.buyer).add(Owing {
+    owed.entry(&pass.buyer).add(AccountDelta {
         balance: shares.buyer,
         released: if pass.is_released { 0 } else { -shares.buyer },
         settled: shares.supplier,
         answers: 1,
         unsigned: 0,
     });
-    owed.of(&pass.supplier).add(Owing { balance: shares.supplier, ..Owing::default() });
+    owed.entry(&pass.supplier).add(AccountDelta { balance: shares.supplier, ..AccountDelta::default() });
     Ok(state)
 }
 
 /// Stores the outcome of a response in the `trades` table.
 pub(crate) async fn record(
-    change: &mut Change,
-    pass: &Issued,
+    change: &mut DbTransaction,
+    pass: &IssuedPass,
     request: &str,
     state: &str,
     tokens: Tokens,
-    shares: Shares,
+    shares: BalanceChanges,
     now_us: u64,
 ) -> Result<(), sqlx::Error> {
     let text = "INSERT INTO trades (pass_id, request_id, buyer_id, supplier_id, model, state, prompt_tokens, completion_tokens, \
@@ -260,14 +268,14 @@ pub(crate) async fn record(
 }
 
 /// Permanently separates the buyer and the supplier of a pass if their reports differ too often.
-async fn part(change: &mut Change, pass: &Issued, now_us: u64) -> Result<(), sqlx::Error> {
+async fn separate_if_disputed(change: &mut DbTransaction, pass: &IssuedPass, now_us: u64) -> Result<(), sqlx::Error> {
     let text = "SELECT state, count(*) AS answers FROM (SELECT state FROM trades WHERE buyer_id = $1 AND supplier_id = $2 \
                 ORDER BY at_us DESC LIMIT 100) lately GROUP BY state";
     let mut is_enough = false;
-    for row in change.all(sql(text).bind(&*pass.buyer).bind(&*pass.supplier)).await? {
+    for row in change.fetch_all(sql(text).bind(&*pass.buyer).bind(&*pass.supplier)).await? {
         is_enough |= match &*row.text("state")? {
-            "frozen" => row.whole("answers")? >= FROZEN_MAX,
-            "cut" => row.whole("answers")? >= CUT_MAX,
+            "frozen" => row.unsigned("answers")? >= FROZEN_MAX,
+            "cut" => row.unsigned("answers")? >= INTERRUPTED_MAX,
             _ => false,
         };
     }
@@ -281,10 +289,10 @@ async fn part(change: &mut Change, pass: &Issued, now_us: u64) -> Result<(), sql
 /// The pending changes to each account in a transaction. The changes are written last and in account order, to prevent
 /// deadlocks.
 #[derive(Debug, Default)]
-pub(crate) struct Owed(BTreeMap<String, Owing>);
+pub(crate) struct AccountDeltas(BTreeMap<String, AccountDelta>);
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Owing {
+pub(crate) struct AccountDelta {
     pub(crate) balance: i64,
     /// The amount that is no longer reserved.
     pub(crate) released: i64,
@@ -293,7 +301,7 @@ pub(crate) struct Owing {
     pub(crate) unsigned: i64,
 }
 
-impl Owing {
+impl AccountDelta {
     pub(crate) fn add(&mut self, more: Self) {
         self.balance += more.balance;
         self.released += more.released;
@@ -303,12 +311,12 @@ impl Owing {
     }
 }
 
-impl Owed {
-    pub(crate) fn of(&mut self, account: &str) -> &mut Owing {
+impl AccountDeltas {
+    pub(crate) fn entry(&mut self, account: &str) -> &mut AccountDelta {
         self.0.entry(account.to_owned()).or_default()
     }
 
-    pub(crate) async fn pay(self, change: &mut Change) -> Result<(), sqlx::Error> {
+    pub(crate) async fn pay(self, change: &mut DbTransaction) -> Result<(), sqlx::Error> {
         for (account, owing) in self.0 {
             let text = "UPDATE users SET balance = balance + $1, held = held - $2, settled = settled + $3, answers = answers + $4, \
                         unsigned = unsigned + $5 WHERE id = $6";
@@ -331,41 +339,42 @@ pub(crate) struct Page {
 pub(crate) async fn list(
     State(market): State<Market>,
     headers: HeaderMap,
-    page: Asked<Page>,
-) -> Result<Response, Refusal> {
+    page: QueryResult<Page>,
+) -> Result<Response, ApiError> {
     let account = market.account(&headers).await?;
     // Responses that were settled together share a timestamp. A page must include all of them, because the next page
     // starts before that timestamp.
     let text = "SELECT * FROM trades WHERE (buyer_id = $1 OR supplier_id = $1) AND at_us < $2 AND at_us >= coalesce((\
                 SELECT at_us FROM trades WHERE (buyer_id = $1 OR supplier_id = $1) AND at_us < $2 ORDER BY at_us DESC LIMIT 1 OFFSET $3), 0) \
                 ORDER BY at_us DESC, request_id";
-    let before = asked(page)?.before.unwrap_or(u64::MAX >> 1);
-    let rows = market.database.all(sql(text).bind(&*account.id).bind(before).bind(PAGE - 1)).await?;
-    let next = if rows.len() as u64 >= PAGE { rows.last().map(|row| row.whole("at_us")).transpose()? } else { None };
+    let before = parse_query(page)?.before.unwrap_or(u64::MAX >> 1);
+    let rows = market.database.fetch_all(sql(text).bind(&*account.id).bind(before).bind(PAGE_SIZE - 1)).await?;
+    let next =
+        if rows.len() as u64 >= PAGE_SIZE { rows.last().map(|row| row.unsigned("at_us")).transpose()? } else { None };
     let rows = rows.iter().map(|row| {
         let side = if row.text("buyer_id")? == account.id { "buyer" } else { "supplier" };
         Ok(json!({
             "request_id": row.text("request_id")?, "pass_id": row.text("pass_id")?, "side": side, "model": row.text("model")?,
-            "state": row.text("state")?, "prompt_tokens": row.whole("prompt_tokens")?, "completion_tokens": row.whole("completion_tokens")?,
-            "cost_nano_usd": row.whole("cost_nano_usd")?, "commission_nano_usd": row.whole("commission_nano_usd")?, "at_us": row.whole("at_us")?,
+            "state": row.text("state")?, "prompt_tokens": row.unsigned("prompt_tokens")?, "completion_tokens": row.unsigned("completion_tokens")?,
+            "cost_nano_usd": row.unsigned("cost_nano_usd")?, "commission_nano_usd": row.unsigned("commission_nano_usd")?, "at_us": row.unsigned("at_us")?,
         }))
     });
     let rows = rows.collect::<Result<Vec<Value>, sqlx::Error>>()?;
-    let waiting = waiting(&market, &account).await?;
-    Ok(answer(StatusCode::OK, &json!({ "usage": rows, "waiting": waiting, "next": next })))
+    let waiting = pending_reports(&market, &account).await?;
+    Ok(json_response(StatusCode::OK, &json!({ "usage": rows, "waiting": waiting, "next": next })))
 }
 
 /// Returns the most recent responses that only one side has reported so far.
-async fn waiting(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx::Error> {
+async fn pending_reports(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx::Error> {
     let text = "SELECT r.pass_id, r.request_id, r.side, r.prompt_tokens, r.completion_tokens, r.at_us FROM usage_reports r \
                 JOIN passes p ON p.id = r.pass_id WHERE (p.buyer_id = $1 OR p.supplier_id = $1) \
                 AND NOT EXISTS (SELECT 1 FROM trades t WHERE t.pass_id = r.pass_id AND t.request_id = r.request_id) \
                 ORDER BY r.at_us DESC LIMIT $2";
-    let rows = market.database.all(sql(text).bind(&*account.id).bind(PAGE)).await?;
+    let rows = market.database.fetch_all(sql(text).bind(&*account.id).bind(PAGE_SIZE)).await?;
     let rows = rows.iter().map(|row| {
         Ok(json!({
             "request_id": row.text("request_id")?, "pass_id": row.text("pass_id")?, "told_by": row.text("side")?,
-            "prompt_tokens": row.whole("prompt_tokens")?, "completion_tokens": row.whole("completion_tokens")?, "at_us": row.whole("at_us")?,
+            "prompt_tokens": row.unsigned("prompt_tokens")?, "completion_tokens": row.unsigned("completion_tokens")?, "at_us": row.unsigned("at_us")?,
         }))
     });
     rows.collect()
@@ -373,7 +382,7 @@ async fn waiting(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx:
 
 /// Handles `GET /usage/summary`, which returns totals by UTC day, model, buyer and supplier. The admin receives the
 /// totals for all accounts.
-pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
     let of = match market.caller(&headers).await? {
         Caller::Account(account) => account.id,
         Caller::Admin => String::new(),
@@ -384,20 +393,20 @@ pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) ->
                 CAST(sum(t.cost_nano_usd) AS BIGINT) AS cost, CAST(sum(t.commission_nano_usd) AS BIGINT) AS commission \
                 FROM trades t JOIN users s ON s.id = t.supplier_id JOIN users b ON b.id = t.buyer_id \
                 WHERE $1 = '' OR t.buyer_id = $1 OR t.supplier_id = $1 GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY 1 DESC, 2, 3, 4, 7 LIMIT 10000";
-    let rows = market.database.all(sql(text).bind(&*of)).await?;
+    let rows = market.database.fetch_all(sql(text).bind(&*of)).await?;
     // Within one company, buyers' names are visible. On a public marketplace, accounts see only the names of suppliers.
     let shows_buyers = market.config.private || of.is_empty();
     let rows = rows.iter().map(|row| {
         let mut shown = json!({
-            "day": crate::telemetry::day_name(row.whole("day")?), "model": row.text("model")?, "supplier_id": row.text("supplier_id")?,
-            "supplier": row.text("supplier")?, "state": row.text("state")?, "answers": row.whole("answers")?,
-            "prompt_tokens": row.whole("prompt")?, "completion_tokens": row.whole("completion")?,
-            "cost_nano_usd": row.whole("cost")?, "commission_nano_usd": row.whole("commission")?,
+            "day": crate::telemetry::day_name(row.unsigned("day")?), "model": row.text("model")?, "supplier_id": row.text("supplier_id")?,
+            "supplier": row.text("supplier")?, "state": row.text("state")?, "answers": row.unsigned("answers")?,
+            "prompt_tokens": row.unsigned("prompt")?, "completion_tokens": row.unsigned("completion")?,
+            "cost_nano_usd": row.unsigned("cost")?, "commission_nano_usd": row.unsigned("commission")?,
         });
         if shows_buyers || row.text("buyer_id")? == of {
             shown["buyer"] = row.text("buyer")?.into();
         }
         Ok(shown)
     });
-    Ok(answer(StatusCode::OK, &json!({ "summary": rows.collect::<Result<Vec<Value>, sqlx::Error>>()? })))
+    Ok(json_response(StatusCode::OK, &json!({ "summary": rows.collect::<Result<Vec<Value>, sqlx::Error>>()? })))
 }

@@ -2,7 +2,7 @@
 //! concurrent requests take turns using it.
 
 use crate::forms;
-use crate::found::{Found, Kind, joined};
+use crate::found::{EntityMatch, Kind, joined};
 use crate::passages::passages;
 use crate::tagger::Tagger;
 use anyhow::Result;
@@ -23,17 +23,17 @@ const SEEN_MAX: NonZeroUsize = NonZeroUsize::new(400_000).expect("it is not zero
 const TURN: usize = 1_600;
 
 type Hash = [u8; 32];
-type Seen = LruCache<Hash, Arc<[Found]>>;
+type MatchCache = LruCache<Hash, Arc<[EntityMatch]>>;
 
 pub(crate) struct Finder {
     tagger: Arc<Tagger>,
     /// The lock on the model, which waiting requests acquire in arrival order.
     turn: Arc<tokio::sync::Mutex<()>>,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<MatchCache>>,
 }
 
 /// The options of a search.
-pub(crate) struct Wanted {
+pub(crate) struct SearchOptions {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) score_min: f32,
     pub(crate) new_characters_max: usize,
@@ -52,7 +52,7 @@ pub(crate) enum Beyond {
 
 /// The matches in one text.
 pub(crate) struct Read {
-    pub(crate) found: Vec<Found>,
+    pub(crate) found: Vec<EntityMatch>,
     /// The first passage that the model did not process.
     pub(crate) not_read: Option<Range<usize>>,
 }
@@ -86,7 +86,7 @@ impl Finder {
 
     /// Finds the requested entities in texts. Each text is paired with the name of the field that contains it.
     /// Processed passages stay cached even if the caller stops waiting.
-    pub(crate) async fn find(&self, texts: &[(&str, &str)], wanted: &Wanted) -> Result<Vec<Read>, NotRead> {
+    pub(crate) async fn find(&self, texts: &[(&str, &str)], wanted: &SearchOptions) -> Result<Vec<Read>, NotRead> {
         let parts = |text: &str| -> Vec<(Range<usize>, Hash)> {
             let read = passages(text).into_iter().filter(|at| self.tagger.reads(&text[at.clone()]));
             read.map(|at| (at.clone(), Sha256::digest(&text[at]).into())).collect()
@@ -118,7 +118,8 @@ impl Finder {
             let mut found = forms::find(text, member);
             let mut not_read = None;
             for (at, hash) in parts {
-                let moved = |one: &Found| Found { at: at.start + one.at.start..at.start + one.at.end, ..*one };
+                let moved =
+                    |one: &EntityMatch| EntityMatch { at: at.start + one.at.start..at.start + one.at.end, ..*one };
                 match known.get(&hash) {
                     Some(own) => found.extend(own.iter().map(moved)),
                     None => _ = not_read.get_or_insert(at),
@@ -130,7 +131,7 @@ impl Finder {
         Ok(read.collect())
     }
 
-    async fn read(&self, new: &[(Hash, &str)], known: &mut HashMap<Hash, Arc<[Found]>>) -> Result<()> {
+    async fn read(&self, new: &[(Hash, &str)], known: &mut HashMap<Hash, Arc<[EntityMatch]>>) -> Result<()> {
         let mut rest = new.iter().peekable();
         while rest.peek().is_some() {
             let turn = self.turn.clone().lock_owned().await;
@@ -151,7 +152,7 @@ impl Finder {
             let tagger = self.tagger.clone();
             let seen = self.seen.clone();
             let read = tokio::task::spawn_blocking(move || -> Result<Vec<_>> {
-                let read: Vec<(Hash, Arc<[Found]>)> =
+                let read: Vec<(Hash, Arc<[EntityMatch]>)> =
                     hashes.into_iter().zip(tagger.tag(&passages)?.into_iter().map(Arc::from)).collect();
                 read.iter().for_each(|(hash, found)| _ = lock(&seen).put(*hash, found.clone()));
                 drop(turn);
@@ -163,6 +164,6 @@ impl Finder {
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+fn lock(seen: &Mutex<MatchCache>) -> MutexGuard<'_, MatchCache> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }

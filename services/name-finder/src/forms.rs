@@ -6,7 +6,7 @@
 mod cells;
 mod words;
 
-use crate::found::{Found, Kind};
+use crate::found::{EntityMatch, Kind};
 use regex::Regex;
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -20,7 +20,7 @@ const NEAR: usize = 60;
 const SCORE: f32 = 0.85;
 
 /// A value pattern that counts as a match only after a label.
-struct Labelled {
+struct LabeledPattern {
     kind: Kind,
     value: Regex,
     /// The label pattern, which matches at the end of the text before a value, as normalized by [`plain`].
@@ -28,7 +28,7 @@ struct Labelled {
 }
 
 struct Forms {
-    labelled: [Labelled; 2],
+    labelled: [LabeledPattern; 2],
     address: Regex,
     /// The pattern for a title or label followed by a name. The name is a capture group.
     titled: Regex,
@@ -41,12 +41,12 @@ static FORMS: LazyLock<Forms> = LazyLock::new(|| {
     let label = |words: &str, between: &str| built(&format!(r"(?:^|[^a-z])(?:{words})(?:{between})*$"));
     Forms {
         labelled: [
-            Labelled {
+            LabeledPattern {
                 kind: Kind::BirthDate,
                 value: built(&words::date()),
                 label: label(words::BIRTH, words::BEFORE_DATE),
             },
-            Labelled {
+            LabeledPattern {
                 kind: Kind::DocumentNumber,
                 value: built(words::NUMBER),
                 label: label(&words::document(), &words::before_number()),
@@ -60,14 +60,14 @@ static FORMS: LazyLock<Forms> = LazyLock::new(|| {
 });
 
 /// Finds pattern matches in a text. `member` is the name of the field that contains the text.
-pub(crate) fn find(text: &str, member: &str) -> Vec<Found> {
+pub(crate) fn find(text: &str, member: &str) -> Vec<EntityMatch> {
     let forms = &*FORMS;
     let mut found = Vec::new();
-    let mut add = |kind, at: Range<usize>| found.push(Found { kind, at, score: SCORE });
+    let mut add = |kind, at: Range<usize>| found.push(EntityMatch { kind, at, score: SCORE });
     forms.address.find_iter(text).for_each(|one| add(Kind::Address, one.range()));
     let names = forms.titled.captures_iter(text).filter_map(|groups| groups.iter().skip(1).flatten().next());
     names.for_each(|name| add(Kind::Person, name.range()));
-    for Labelled { kind, value, label } in &forms.labelled {
+    for LabeledPattern { kind, value, label } in &forms.labelled {
         for one in value.find_iter(text).filter(|one| is_value(*kind, one.as_str())) {
             let before = &text[text.ceil_char_boundary(one.start().saturating_sub(NEAR))..one.start()];
             if label.is_match(&plain(before)) {

@@ -45,7 +45,7 @@ impl Kind {
 
 /// An entity match in a text.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Found {
+pub(crate) struct EntityMatch {
     pub(crate) kind: Kind,
     /// The position of the match, in bytes.
     pub(crate) at: Range<usize>,
@@ -60,17 +60,17 @@ const SURE: f32 = 0.85;
 ///
 /// A name with a high-confidence match is also matched everywhere else in the text, because models miss names that
 /// appear without context.
-pub(crate) fn joined(text: &str, mut found: Vec<Found>) -> Vec<Found> {
+pub(crate) fn joined(text: &str, mut found: Vec<EntityMatch>) -> Vec<EntityMatch> {
     let sure = found.iter().filter(|one| one.kind == Kind::Person && one.score >= SURE);
     let is_name = |word: &&str| word.chars().count() >= 4 && word.starts_with(char::is_uppercase);
     let names: HashSet<&str> =
         sure.flat_map(|one| words(&text[one.at.clone()])).map(|(_, word)| word).filter(is_name).collect();
     if !names.is_empty() {
         let again = words(text).filter(|(_, word)| names.contains(word));
-        found.extend(again.map(|(at, word)| Found { kind: Kind::Person, at: at..at + word.len(), score: SURE }));
+        found.extend(again.map(|(at, word)| EntityMatch { kind: Kind::Person, at: at..at + word.len(), score: SURE }));
     }
     found.sort_by_key(|one| one.at.start);
-    let mut all: Vec<Found> = Vec::new();
+    let mut all: Vec<EntityMatch> = Vec::new();
     for one in found {
         match all.last_mut() {
             Some(last)
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_sure_name_is_found_again_and_an_address_takes_in_its_town() {
         let text = "Maria Okafor, 4 Mill Road, Leeds. Okafor signed; Okafor_id and Mariana did not.";
-        let one = |kind, at, score| Found { kind, at, score };
+        let one = |kind, at, score| EntityMatch { kind, at, score };
         let found =
             vec![one(Kind::Location, 27..32, 0.9), one(Kind::Person, 0..12, 0.99), one(Kind::Address, 14..32, 0.9)];
         let shown: Vec<_> = joined(text, found).into_iter().map(|one| (one.kind, &text[one.at])).collect();

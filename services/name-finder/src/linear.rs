@@ -20,10 +20,10 @@ pub(crate) enum Precision {
 pub(crate) struct Linear {
     inputs: usize,
     bias: Vec<f32>,
-    weights: Packed,
+    weights: PackedWeights,
 }
 
-enum Packed {
+enum PackedWeights {
     Float(PackedBMatrix<f32>),
     /// Quantized weights, with the quantization step of each output.
     Whole(PackedBMatrix<i8>, Vec<f32>),
@@ -53,7 +53,7 @@ impl Linear {
         let weights = match precision {
             Precision::Float32 => {
                 let matrix = NdTensorView::from_data([outputs, inputs], weights);
-                Packed::Float(GemmExecutor::<f32>::new().prepack_b(matrix.permuted([1, 0])))
+                PackedWeights::Float(GemmExecutor::<f32>::new().prepack_b(matrix.permuted([1, 0])))
             }
             Precision::Int8 => {
                 let gemm = GemmExecutor::<u8, i8, i32>::new();
@@ -65,7 +65,7 @@ impl Linear {
                 let whole: Vec<i8> =
                     rows.flat_map(|(row, step)| row.iter().map(move |one| (one / step).round() as i8)).collect();
                 let matrix = NdTensorView::from_data([outputs, inputs], whole.as_slice());
-                Packed::Whole(gemm.prepack_b(matrix.permuted([1, 0])), steps)
+                PackedWeights::Whole(gemm.prepack_b(matrix.permuted([1, 0])), steps)
             }
         };
         Self { inputs, bias, weights }
@@ -74,14 +74,14 @@ impl Linear {
     pub(crate) fn apply(&self, input: &[f32]) -> Vec<f32> {
         let rows = input.len() / self.inputs;
         match &self.weights {
-            Packed::Float(weights) => {
+            PackedWeights::Float(weights) => {
                 let mut out = self.bias.repeat(rows);
                 let input = GemmInputA::Unpacked(NdTensorView::from_data([rows, self.inputs], input));
                 let added = GemmOptions { beta: 1.0, ..GemmOptions::default() };
                 GemmExecutor::<f32>::new().gemm(&mut out, input, GemmInputB::Packed(weights), added).expect(FITS);
                 out
             }
-            Packed::Whole(weights, steps) => self.apply_whole(input, weights, steps),
+            PackedWeights::Whole(weights, steps) => self.apply_whole(input, weights, steps),
         }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! Source: <https://github.com/microsoft/presidio/blob/main/presidio-analyzer/app.py>.
 
-use crate::finder::{Beyond, Finder, NotRead, Read, Wanted};
+use crate::finder::{Beyond, Finder, NotRead, Read, SearchOptions};
 use crate::found::Kind;
 use crate::linear::Precision;
 use axum::extract::{DefaultBodyLimit, State};
@@ -65,7 +65,7 @@ pub(crate) async fn serve(listener: TcpListener, finder: Finder, about: About) -
 }
 
 async fn analyze(State(finder): State<Arc<Finder>>, Json(question): Json<Question>) -> Result<Json<Value>, Refusal> {
-    let wanted = Wanted {
+    let wanted = SearchOptions {
         kinds: kinds(question.entities.unwrap_or_default())?,
         score_min: question.score_threshold.unwrap_or(0.5),
         new_characters_max: question.new_characters_max.unwrap_or(NEW_CHARACTERS_MAX),

@@ -1,7 +1,7 @@
 //! A model and its tokenizer, which together find entities in passages.
 
 use crate::encoder::{Config, Encoder};
-use crate::found::{Found, Kind};
+use crate::found::{EntityMatch, Kind};
 use crate::linear::Precision;
 use crate::weights::Weights;
 use crate::words::{self, Word};
@@ -73,7 +73,7 @@ impl Tagger {
     }
 
     /// Returns the matches in each passage, using all cores.
-    pub(crate) fn tag(&self, passages: &[String]) -> Result<Vec<Vec<Found>>> {
+    pub(crate) fn tag(&self, passages: &[String]) -> Result<Vec<Vec<EntityMatch>>> {
         let words: Vec<Vec<Word>> = passages.par_iter().map(|passage| self.words(passage)).collect::<Result<_>>()?;
         let [before, behind] = self.ends;
         let mut sequences = Vec::new();
@@ -92,7 +92,7 @@ impl Tagger {
     fn words(&self, passage: &str) -> Result<Vec<Word>> {
         let tokens =
             self.tokenizer.encode(passage, false).map_err(|_| anyhow!("failed to tokenize the text with vocab.txt"))?;
-        let all = words::of(&tokens);
+        let all = words::from_tokens(&tokens);
         Ok(if self.needs_capitals { words::around_capitals(passage, all, self.unknown) } else { all })
     }
 
@@ -110,8 +110,8 @@ impl Tagger {
 
     /// Builds the matches of a passage, consuming its probabilities from `rest`. Each word is classified by its first
     /// token, and consecutive words of the same type form one match.
-    fn found(&self, passage: &str, words: &[Word], rest: &mut &[f32]) -> Vec<Found> {
-        let mut all = Vec::<Found>::new();
+    fn found(&self, passage: &str, words: &[Word], rest: &mut &[f32]) -> Vec<EntityMatch> {
+        let mut all = Vec::<EntityMatch>::new();
         for Word { at, tokens } in words {
             let chances;
             (chances, *rest) = rest.split_at(tokens.len() * self.kinds.len());
@@ -123,14 +123,14 @@ impl Tagger {
             let word = &passage[at.clone()];
             let is_word = word.contains(char::is_alphanumeric);
             let Some((kind, score)) = best.filter(|(_, score)| is_word && *score > SCORE_MIN) else { continue };
-            let goes_on = |last: &&mut Found| {
+            let goes_on = |last: &&mut EntityMatch| {
                 let between = passage.get(last.at.end..at.start);
                 last.kind == kind && between.is_some_and(|between| joins(&passage[last.at.clone()], between))
             };
             match all.last_mut().filter(goes_on) {
                 Some(last) => (last.at.end, last.score) = (at.end, last.score.max(score)),
                 None if kind <= Kind::Person && self.is_cased && !words::may_be_name(passage, at) => {}
-                None => all.push(Found { kind, at: at.clone(), score }),
+                None => all.push(EntityMatch { kind, at: at.clone(), score }),
             }
         }
         all.retain(|one| one.kind > Kind::Person || !words::is_common(passage, &one.at, one.kind));

@@ -27,7 +27,7 @@ pub(crate) struct Word {
 }
 
 /// Groups the tokens of a passage into words.
-pub(crate) fn of(tokens: &Encoding) -> Vec<Word> {
+pub(crate) fn from_tokens(tokens: &Encoding) -> Vec<Word> {
     let mut all = Vec::<Word>::new();
     let mut last = None;
     for ((number, &(begin, end)), &token) in

@@ -8,12 +8,12 @@ use std::sync::Mutex;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tokligence-names");
 
-struct Served {
+struct RunningService {
     process: Child,
     url: String,
 }
 
-impl Served {
+impl RunningService {
     /// Starts the server. Returns `None` if the model hub is unreachable.
     fn start(arguments: &[&str]) -> Option<Self> {
         // Start one server at a time, so that the first downloads the model for all tests.
@@ -42,7 +42,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for RunningService {
     fn drop(&mut self) {
         let _ = (self.process.kill(), self.process.wait());
     }
@@ -60,7 +60,7 @@ fn shown(text: &str, found: &Value) -> Vec<String> {
 #[test]
 fn the_model_says_what_it_says_in_the_library_of_its_makers() {
     for (precision, within) in [("float32", 0.001), ("int8", 0.12)] {
-        let Some(served) = Served::start(&["--precision", precision]) else { return };
+        let Some(served) = RunningService::start(&["--precision", precision]) else { return };
         let text = "May met Jordan in Paris";
         let (_, found) = served.ask(&json!({ "text": text }));
         assert_eq!(shown(text, &found), ["PERSON:May", "PERSON:Jordan", "LOCATION:Paris"]);
@@ -72,7 +72,7 @@ fn the_model_says_what_it_says_in_the_library_of_its_makers() {
 
 #[test]
 fn all_kinds_are_found_in_their_places_and_what_was_seen_is_not_new() {
-    let Some(served) = Served::start(&[]) else { return };
+    let Some(served) = RunningService::start(&[]) else { return };
     let letter = "😀 We met Priya Raghunathan in Glasgow.\nborn 3 May 1980, passport X1234567, 4 Mill Road";
     let (_, found) = served.ask(&json!({ "text": [letter, "", "1984-03-02"], "members": ["", "", "birthDate"] }));
     let expected = [

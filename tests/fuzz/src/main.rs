@@ -36,7 +36,7 @@ fn read(data: &[u8]) {
     match what.as_str() {
         "requests" if dialect == "embeddings" => fuzzing::embeddings(data),
         "requests" => fuzzing::request(dialect, data),
-        "answers" => fuzzing::answer(dialect, data),
+        "answers" => fuzzing::response(dialect, data),
         // The input determines the offsets at which the stream is split into chunks.
         "streams" => fuzzing::stream(dialect, data, &[data.len() / 2, usize::from(data.first().copied().unwrap_or(0))]),
         other => panic!("there are no {other}"),

@@ -48,7 +48,7 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
     assert_eq!(blue_prod.chat("large", &[]).await, 200);
 
     usage_rows(&company.app.client, 4).await;
-    let today = &store::format::moment(base::clock::wall_us() - 86_400_000_000)[..10];
+    let today = &store::format::rfc3339(base::clock::wall_us() - 86_400_000_000)[..10];
     let logs = format!("/spend/logs?start_date={today}&end_date=2999-01-01");
     let models = async |caller: &Caller| {
         let shown = caller.get(&logs).await.to_string();

@@ -122,7 +122,7 @@ async fn an_older_token_does_not_undo_a_newer_change() {
 #[tokio::test]
 async fn an_import_does_not_restore_a_removed_or_erased_user() {
     let company = Company::start().await;
-    let hash = |secret: &str| hex::encode(store::identity::KeyHash::of(secret).0);
+    let hash = |secret: &str| hex::encode(store::identity::KeyHash::from_secret(secret).0);
     let import = |secrets: &[&str]| {
         let keys = secrets
             .iter()
@@ -150,10 +150,10 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
     let mut company =
         Company::start_with(GROUPS, |app| app.set("identity.database_url", stores.postgres.url("gateway"))).await;
     company.sign_in("ann", &["red"]).await;
-    let in_30_days = store::format::moment(base::clock::wall_us() + 30 * 86_400_000_000);
+    let in_30_days = store::format::rfc3339(base::clock::wall_us() + 30 * 86_400_000_000);
     let until_shown = company.root.get("~/users/ann").await["signed_in_until"].as_str().unwrap().to_owned();
     assert!(
-        until_shown <= in_30_days && until_shown > store::format::moment(base::clock::wall_us() + 29 * 86_400_000_000)
+        until_shown <= in_30_days && until_shown > store::format::rfc3339(base::clock::wall_us() + 29 * 86_400_000_000)
     );
     let old_key =
         company.app.client.create_key(&json!({ "name": "old", "user": "ann", "models": ["large"] })).await.unwrap();

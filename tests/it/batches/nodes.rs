@@ -54,7 +54,8 @@ impl People {
                         if let Ok(reply) =
                             clients[(count + node) % 3].with_key(&key).chat(&sized("m", "person", 100)).await
                         {
-                            let times = [reply.queue_wait_ms(), reply.took().saturating_sub(ANSWER).as_millis() as f64];
+                            let times =
+                                [reply.queue_wait_ms(), reply.elapsed().saturating_sub(ANSWER).as_millis() as f64];
                             return noted.lock().unwrap().push(if reply.status == 200 {
                                 times
                             } else {
@@ -130,7 +131,7 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
         if has_ended(&shown) {
             break shown;
         }
-        assert!(clock::since(began_us).as_secs() < 60 + count as u64 / 20, "{shown}");
+        assert!(clock::elapsed_since(began_us).as_secs() < 60 + count as u64 / 20, "{shown}");
         if last_kill.elapsed() >= between_kills {
             forecasts.push(shown["tokligence"]["forecast"].clone());
             kill(&mut cluster, &people, kills).await;
@@ -199,7 +200,7 @@ async fn a_permanently_dead_node_loses_no_file_and_its_requests_are_retried_once
     };
     assert_eq!(holders(&cluster), 2);
     let batch = create(&cluster.clients[victim], &lines(200)).await;
-    cluster.upstream.in_flight(6).await;
+    cluster.upstream.wait_in_flight(6).await;
     cluster.nodes[victim].kill9().await.unwrap();
     cluster.upstream.open();
     let client = &cluster.clients[(victim + 1) % 3];
@@ -227,7 +228,7 @@ async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
     let mut app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let batch = create(&app.client, &lines(1)).await;
     for calls in 1..=2 {
-        app.upstream.arrived(calls).await;
+        app.upstream.wait_arrived(calls).await;
         app.gateway.kill9().await.unwrap();
         app.restart().await.unwrap();
     }
@@ -236,7 +237,7 @@ async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
     assert_eq!(app.upstream.stats().requests, 2);
 
     let batch = create(&app.client, &lines(20)).await;
-    app.upstream.arrived(3).await;
+    app.upstream.wait_arrived(3).await;
     app.gateway.sigterm().unwrap();
     // Allow time for the batch runner to stop before the running lines complete.
     sleep(Duration::from_millis(300)).await;
@@ -256,7 +257,7 @@ async fn a_line_only_queued_on_a_dead_node_keeps_both_attempts() {
     let batch = create(&app.client, &lines(8)).await;
     // Each process owns all the lines and sends an upstream request for one line.
     for calls in 1..=4 {
-        app.upstream.arrived(calls).await;
+        app.upstream.wait_arrived(calls).await;
         app.gateway.kill9().await.unwrap();
         app.restart().await.unwrap();
     }
@@ -284,7 +285,7 @@ async fn the_forecast_uses_past_weeks_and_a_database_failure_costs_no_attempt() 
         - shown["created_at"].as_i64().unwrap();
     assert!((120..150).contains(&likely) && forecast["past_weeks"] == 1 && forecast["is_in_time"] == false, "{shown}");
 
-    app.upstream.arrived(20).await;
+    app.upstream.wait_arrived(20).await;
     server.kill().unwrap();
     app.upstream.open();
     assert_eq!(call(&app.client, Method::GET, &batch).await.status, 503);

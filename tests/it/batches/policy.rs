@@ -16,7 +16,7 @@ async fn queued_lines_are_not_sent_while_the_key_is_suspended_or_after_the_regio
     done(&app, &["team", "create", "--name", "legal"]).await;
     let client = client_with(&app, json!({"name": "desk", "team": "legal"})).await;
     let batch = create(&client, &lines(3)).await;
-    app.upstream.in_flight(1).await;
+    app.upstream.wait_in_flight(1).await;
     // No metric shows queued lines. A line that reaches the queue later has the same result.
     tokio::time::sleep(Duration::from_millis(500)).await;
     done(&app, &["key", "suspend", "desk"]).await;

@@ -86,7 +86,7 @@ async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite
     let mut app = before(&provider, "openai").await;
     let key = client_with(&app, json!({ "name": "evals", "budget_usd": 100 })).await.key().to_owned();
     let batch = create(&app.client.with_key(&key), &lines(3)).await;
-    provider.upstream.in_flight(3).await;
+    provider.upstream.wait_in_flight(3).await;
     let quota =
         async |app: &TestApp, what: &str| done(app, &["quota", "show", "key:evals"]).await["quotas"][0][what].clone();
     assert_eq!(quota(&app, "pending").await, 300 * CENT);
@@ -109,7 +109,7 @@ async fn provider_results_of_a_cancelled_batch_are_charged_and_returned() {
     let provider = provider(answer().held()).await;
     let app = before(&provider, "openai").await;
     let batch = create(&app.client, &lines(10)).await;
-    provider.upstream.in_flight(4).await;
+    provider.upstream.wait_in_flight(4).await;
     call(&app.client, Method::POST, &format!("{batch}/cancel")).await;
     until(async || batches_at(&provider).await[0]["status"] == "cancelling").await;
     // Allow time for the provider's batch runner to notice the cancellation.

@@ -55,7 +55,7 @@ async fn a_run_continues_after_its_terminal_closes_and_after_a_kill() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).text("yes").held()).start().await.unwrap();
     let folder = with_prompts(b"prompt\na\nb\n");
     let mut first = running(&app, folder.path(), &[]).spawn().unwrap();
-    app.upstream.in_flight(2).await;
+    app.upstream.wait_in_flight(2).await;
     first.kill().await.unwrap();
     let mut second = running(&app, folder.path(), &[]).spawn().unwrap();
     let mut told = tokio::io::BufReader::new(second.stderr.take().unwrap());

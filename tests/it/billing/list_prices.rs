@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
-use support::certificates::Authority;
+use support::certificates::TestCa;
 use support::client::chat_body;
 use support::{PostgresServer, Reply, TestApp, Upstream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,7 +20,7 @@ const CHAT: &str = "/v1/chat/completions";
 /// Starts a CONNECT proxy that presents a certificate for `api.openai.com` and passes every tunnel to `upstream`. Returns the proxy's URL
 /// and the path of its certificate authority.
 async fn stand_in_for_openai(dir: &Path, upstream: &Upstream) -> (String, String) {
-    let files = Authority::new().unwrap().write_for(dir, "api.openai.com").unwrap();
+    let files = TestCa::new().unwrap().write_for(dir, "api.openai.com").unwrap();
     let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let chain = vec![CertificateDer::from_pem_file(&files.cert).unwrap()];

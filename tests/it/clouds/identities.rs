@@ -195,7 +195,7 @@ async fn a_rejection_that_echoes_the_token_does_not_leak_it() {
     let given = clouds.state().given.clone();
     for (model, audience) in [("google", "googleapis"), ("azure", "azure"), ("aws", "aws")] {
         let (token, _) = given.iter().find(|(_, given)| given.audience.contains(audience)).unwrap();
-        let refusal = super::mock_server::Said::of(403, json!({ "message": format!("{token} may not") }));
+        let refusal = super::mock_server::MockResponse::new(403, json!({ "message": format!("{token} may not") }));
         clouds.state().script = std::iter::repeat_n(refusal, 20).collect();
         let both =
             [text(&ask(&app.client, model).await), said(&gateway(&app.gateway, &["model", "test", model]).await)];

@@ -41,10 +41,10 @@ impl Got {
 
 /// A response: status, headers and body.
 #[derive(Clone, Debug)]
-pub(super) struct Said(pub(super) u16, pub(super) Vec<(&'static str, String)>, pub(super) Vec<u8>);
+pub(super) struct MockResponse(pub(super) u16, pub(super) Vec<(&'static str, String)>, pub(super) Vec<u8>);
 
-impl Said {
-    pub(super) fn of(status: u16, body: impl ToString) -> Self {
+impl MockResponse {
+    pub(super) fn new(status: u16, body: impl ToString) -> Self {
         Self(status, vec![("content-type", "application/json".to_owned())], body.to_string().into_bytes())
     }
 
@@ -57,7 +57,7 @@ impl Said {
 
 /// A token that the mock server issued.
 #[derive(Clone, Debug)]
-pub(super) struct Given {
+pub(super) struct IssuedToken {
     /// The method by which the token was obtained, e.g. `metadata` or `metadata>role`.
     pub(super) way: String,
     pub(super) audience: String,
@@ -75,13 +75,13 @@ pub(super) struct State {
     /// The DER-encoded public key that verifies signatures by stored keys.
     pub(super) public_key: Vec<u8>,
     /// The issued tokens, indexed by token value. AWS credentials are indexed by session token.
-    pub(super) given: BTreeMap<String, Given>,
+    pub(super) given: BTreeMap<String, IssuedToken>,
     /// The requests that models accepted, each with the method by which its token was obtained.
     pub(super) served: Vec<(String, Got)>,
     /// The number of requests that models rejected because of their token.
     pub(super) unauthorized: usize,
     /// The responses that models return next, instead of the default response.
-    pub(super) script: VecDeque<Said>,
+    pub(super) script: VecDeque<MockResponse>,
     strays: Vec<String>,
 }
 
@@ -132,7 +132,7 @@ impl Clouds {
         let models: toml::Table = models.replace("URL", &self.url()).parse().unwrap();
         let app = app().set("provider.local", models).set("upstream.proxy", self.url()).set("log.level", "debug");
         let app =
-            support::clouds::at_loopback(&self.address).iter().fold(app, |app, (name, value)| app.env(name, value));
+            support::clouds::loopback_env(&self.address).iter().fold(app, |app, (name, value)| app.env(name, value));
         environment.iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap()
     }
 
@@ -162,11 +162,11 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> Option<()> {
     let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).await.ok()?;
     let got = Got { method: words.next()?, path: words.next()?, headers, body: String::from_utf8(body).unwrap() };
-    let Said(status, headers, body) = {
+    let MockResponse(status, headers, body) = {
         let state = &mut *state.lock().unwrap();
         token_services::answer(state, &got).or_else(|| model_services::answer(state, &got)).unwrap_or_else(|| {
             state.strays.push(format!("{} {}", got.method, got.path));
-            Said::of(404, "")
+            MockResponse::new(404, "")
         })
     };
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();

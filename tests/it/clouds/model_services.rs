@@ -1,13 +1,13 @@
 //! Mock model endpoints of the three clouds, at the paths that the official clients call. Each model responds with `hi`
 //! and reports 3 input tokens and 1 output token.
 
-use super::mock_server::{Got, Said, State};
+use super::mock_server::{Got, MockResponse, State};
 use super::token_services::{OF_AZURE, OF_GOOGLE, bearer, signer};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
+pub(super) fn answer(state: &mut State, got: &Got) -> Option<MockResponse> {
     let path = got.path.split('?').next()?;
     let key = |header: &str, value: &str| (got.header(header) == value).then(|| Ok("api_key".to_owned()));
     // Azure and Bedrock use the same paths, so Azure's paths have the prefix `/azure` here.
@@ -21,7 +21,8 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
             Err(why) => {
                 state.unauthorized += 1;
                 return Some(
-                    Said::of(403, json!({ "message": why })).with("x-amzn-errortype", "ExpiredTokenException:http://a"),
+                    MockResponse::new(403, json!({ "message": why }))
+                        .with("x-amzn-errortype", "ExpiredTokenException:http://a"),
                 );
             }
             way => way,
@@ -35,14 +36,14 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
         Ok(way) => way,
         Err(why) => {
             state.unauthorized += 1;
-            return Some(Said::of(
+            return Some(MockResponse::new(
                 401,
                 json!([{ "error": { "code": 401, "message": why, "status": "UNAUTHENTICATED" } }]),
             ));
         }
     };
     if let Some(why) = refusal(got, path) {
-        return Some(Said::of(400, json!({ "message": why })));
+        return Some(MockResponse::new(400, json!({ "message": why })));
     }
     state.served.push((way, got.clone()));
     state.script.pop_front().or_else(|| hi(got, path))
@@ -82,10 +83,10 @@ fn refusal(got: &Got, path: &str) -> Option<&'static str> {
     .find_map(|(is_so, why)| is_so.then_some(why))
 }
 
-fn hi(got: &Got, path: &str) -> Option<Said> {
+fn hi(got: &Got, path: &str) -> Option<MockResponse> {
     let verb = if path.contains("/mistralai/") { "completions" } else { path.rsplit([':', '/']).next()? };
     let (whole, events) = match verb {
-        "messages" | "rawPredict" | "streamRawPredict" | "invoke" | "invoke-with-response-stream" => of_claude(),
+        "messages" | "rawPredict" | "streamRawPredict" | "invoke" | "invoke-with-response-stream" => claude_response(),
         "generateContent" | "streamGenerateContent" => {
             let candidate =
                 json!({ "content": { "role": "model", "parts": [{ "text": "hi" }] }, "finishReason": "STOP" });
@@ -121,15 +122,15 @@ fn hi(got: &Got, path: &str) -> Option<Said> {
         return Some(event_stream(events.iter().flat_map(chunk).collect()));
     }
     if !verb.starts_with("stream") && got.json()["stream"] != true {
-        return Some(Said::of(200, whole));
+        return Some(MockResponse::new(200, whole));
     }
     let name = |event: &Value| event["type"].as_str().map(|name| format!("event: {name}\n")).unwrap_or_default();
     let text: String = events.iter().map(|event| format!("{}data: {event}\n\n", name(event))).collect();
     let end = if verb == "completions" { "data: [DONE]\n\n" } else { "" };
-    Some(Said::of(200, text + end).with("content-type", "text/event-stream"))
+    Some(MockResponse::new(200, text + end).with("content-type", "text/event-stream"))
 }
 
-pub(super) fn of_claude() -> (Value, Vec<Value>) {
+pub(super) fn claude_response() -> (Value, Vec<Value>) {
     let usage = json!({ "input_tokens": 3, "output_tokens": 1 });
     let message = |content: Value, stop: Value| json!({ "id": "msg_1", "type": "message", "role": "assistant", "model": "m", "content": content, "stop_reason": stop, "usage": usage });
     let events = vec![
@@ -143,8 +144,8 @@ pub(super) fn of_claude() -> (Value, Vec<Value>) {
     (message(json!([{ "type": "text", "text": "hi" }]), "end_turn".into()), events)
 }
 
-pub(super) fn event_stream(messages: Vec<u8>) -> Said {
-    Said(200, vec![("content-type", "application/vnd.amazon.eventstream".to_owned())], messages)
+pub(super) fn event_stream(messages: Vec<u8>) -> MockResponse {
+    MockResponse(200, vec![("content-type", "application/vnd.amazon.eventstream".to_owned())], messages)
 }
 
 pub(super) fn chunk(event: &Value) -> Vec<u8> {

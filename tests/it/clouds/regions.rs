@@ -1,6 +1,6 @@
 //! Tests teams that are restricted to regions, and the cost of requests in each region.
 
-use super::mock_server::{Clouds, Said};
+use super::mock_server::{Clouds, MockResponse};
 use super::{ask, text};
 use crate::command::{done, gateway, said};
 use crate::market::{Seller, asks, market, served};
@@ -49,7 +49,7 @@ async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
         assert_eq!(ask(&bound, model).await.status, 200, "{model}");
     }
 
-    let down = || std::iter::repeat_n(Said::of(503, json!({ "message": "down" })), 3).collect();
+    let down = || std::iter::repeat_n(MockResponse::new(503, json!({ "message": "down" })), 3).collect();
     clouds.state().served.clear();
     clouds.state().script = down();
     assert_eq!(ask(&bound, "claude").await.status, 503);
@@ -101,8 +101,10 @@ async fn the_marketplace_never_routes_a_team_to_a_supplier_outside_its_regions()
     let config = seller.gateway.config().unwrap().clone();
     seller.gateway.set_config(config.set("provider.marketplace.region", "eu"));
     seller.gateway.restart().await.unwrap();
-    until(async || market.ask("GET", "/providers", None, json!(null)).await.unwrap().to_string().contains("\"eu\""))
-        .await;
+    until(async || {
+        market.request("GET", "/providers", None, json!(null)).await.unwrap().to_string().contains("\"eu\"")
+    })
+    .await;
     buyer(200).await;
 }
 

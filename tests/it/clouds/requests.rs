@@ -1,7 +1,7 @@
 //! Tests every model type of each cloud, called as the official clients call it, and the errors that can occur.
 
-use super::mock_server::{Clouds, Said};
-use super::model_services::{chunk, event_stream, message as frame, of_claude};
+use super::mock_server::{Clouds, MockResponse};
+use super::model_services::{chunk, claude_response, event_stream, message as frame};
 use super::{ONE_OF_EACH, ask, message, post, text};
 use crate::rig::usage_rows;
 use serde_json::json;
@@ -126,19 +126,19 @@ async fn cloud_errors_reach_clients_in_the_vendor_format() {
     let unknown =
         json!({ "Output": { "__type": "com.amazon.coral.service#UnknownOperationException" }, "Version": "1.0" });
     let exhausted = json!([{ "error": { "code": 429, "message": "Quota exceeded", "status": "RESOURCE_EXHAUSTED" } }]);
-    let busy =
-        Said::of(429, json!({ "error": { "code": "429", "message": "Slow down" } })).with("retry-after-ms", "200");
+    let busy = MockResponse::new(429, json!({ "error": { "code": "429", "message": "Slow down" } }))
+        .with("retry-after-ms", "200");
     for (model, said, status, words) in [
-        ("bedrock-claude", Said::of(200, unknown), 502, "UnknownOperationException"),
-        ("bedrock-claude", Said::of(424, json!({ "message": "The model failed" })), 502, "The model failed"),
+        ("bedrock-claude", MockResponse::new(200, unknown), 502, "UnknownOperationException"),
+        ("bedrock-claude", MockResponse::new(424, json!({ "message": "The model failed" })), 502, "The model failed"),
         (
             "bedrock-claude",
-            Said::of(400, json!({ "message": "The model identifier is invalid" })),
+            MockResponse::new(400, json!({ "message": "The model identifier is invalid" })),
             400,
             "identifier is invalid",
         ),
-        ("bedrock-open", Said::of(429, json!({ "message": "Too many tokens" })), 429, "Too many tokens"),
-        ("vertex-claude", Said::of(429, exhausted), 429, "Quota exceeded"),
+        ("bedrock-open", MockResponse::new(429, json!({ "message": "Too many tokens" })), 429, "Too many tokens"),
+        ("vertex-claude", MockResponse::new(429, exhausted), 429, "Quota exceeded"),
         ("azure-claude", busy, 429, "Slow down"),
     ] {
         clouds.state().script = std::iter::repeat_n(said, 10).collect();
@@ -155,7 +155,7 @@ async fn cloud_errors_reach_clients_in_the_vendor_format() {
 async fn a_binary_stream_that_fails_or_breaks_after_text_ends_with_an_error() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ALL, &REGION).await;
-    let begun: Vec<u8> = of_claude().1[..3].iter().flat_map(chunk).collect();
+    let begun: Vec<u8> = claude_response().1[..3].iter().flat_map(chunk).collect();
     let throttled = frame(
         [(":exception-type", "throttlingException"), (":message-type", "exception")],
         &json!({ "message": "Too many" }),

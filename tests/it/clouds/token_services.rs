@@ -3,7 +3,7 @@
 //!
 //! Every secret here starts with `secret-`.
 
-use super::mock_server::{Given, Got, Said, State};
+use super::mock_server::{Got, IssuedToken, MockResponse, State};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -19,7 +19,7 @@ pub(super) const POOL: &str =
 /// The outcome of a token request: the method and the audience of the token, or the reason for the rejection.
 type Verdict = Result<(String, String), String>;
 
-pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
+pub(super) fn answer(state: &mut State, got: &Got) -> Option<MockResponse> {
     let path = got.path.split('?').next()?;
     let is = |name: &str, value: &str| got.header(name) == value;
     let of_imds = is("x-aws-ec2-metadata-token", "secret-of-imds");
@@ -29,16 +29,16 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
     };
     let managed = |name: &str| format!("{name}{}", got.field("client_id"));
     let verdict = match (got.method.as_str(), path) {
-        ("GET", "/computeMetadata/v1/project/project-id") => return Some(Said::of(200, "of-machine")),
+        ("GET", "/computeMetadata/v1/project/project-id") => return Some(MockResponse::new(200, "of-machine")),
         ("GET", "/computeMetadata/v1/instance/service-accounts/default/token") => {
             way(is("metadata-flavor", "Google"), "metadata", &got.field("scopes"))
         }
-        ("POST", "/token" | "/v1/token") => of_google(state, got),
+        ("POST", "/token" | "/v1/token") => check_google(state, got),
         ("POST", _) if path.ends_with(".iam.gserviceaccount.com:generateAccessToken") => {
             let own = bearer(state, got, "https://www.googleapis.com/auth/");
             own.map(|way| (format!("{way}>account"), got.json()["scope"][0].as_str().unwrap_or_default().to_owned()))
         }
-        ("POST", "/tenant/oauth2/v2.0/token") => of_entra(state, got),
+        ("POST", "/tenant/oauth2/v2.0/token") => check_entra(state, got),
         ("GET", "/metadata/identity/oauth2/token") => way(
             is("metadata", "true") && got.field("api-version") == "2018-02-01",
             &managed("metadata"),
@@ -46,9 +46,11 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
         ),
         ("GET", "/msi/token") => way(is("x-identity-header", "secret-header"), &managed("app"), &got.field("resource")),
         ("PUT", "/latest/api/token") if is("x-aws-ec2-metadata-token-ttl-seconds", "21600") => {
-            return Some(Said::of(200, "secret-of-imds"));
+            return Some(MockResponse::new(200, "secret-of-imds"));
         }
-        ("GET", "/latest/meta-data/iam/security-credentials/") if of_imds => return Some(Said::of(200, "gw-role")),
+        ("GET", "/latest/meta-data/iam/security-credentials/") if of_imds => {
+            return Some(MockResponse::new(200, "gw-role"));
+        }
         ("GET", "/latest/meta-data/iam/security-credentials/gw-role") => way(of_imds, "metadata", "aws"),
         ("GET", "/v1/credentials") => way(is("authorization", &state.pod_token), "container", "aws"),
         ("POST", "/") if got.field("Action") == "AssumeRole" => {
@@ -66,25 +68,27 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
     Some(match verdict {
         Ok((way, audience)) => give(state, path, way, audience),
         // Some services echo the request in their error response.
-        Err(why) if path == "/" => {
-            Said::of(403, format!("<Error><Code>AccessDenied</Code><Message>{why}: {}</Message></Error>", got.body))
-        }
+        Err(why) if path == "/" => MockResponse::new(
+            403,
+            format!("<Error><Code>AccessDenied</Code><Message>{why}: {}</Message></Error>", got.body),
+        ),
         Err(why) if path.starts_with("/latest/") => {
-            Said::of(200, json!({ "Code": "AssumeRoleUnauthorizedAccess", "Message": why }))
+            MockResponse::new(200, json!({ "Code": "AssumeRoleUnauthorizedAccess", "Message": why }))
         }
-        Err(why) => {
-            Said::of(400, json!({ "error": "invalid_grant", "error_description": format!("{why}: {}", got.body) }))
-        }
+        Err(why) => MockResponse::new(
+            400,
+            json!({ "error": "invalid_grant", "error_description": format!("{why}: {}", got.body) }),
+        ),
     })
 }
 
-fn give(state: &mut State, path: &str, way: String, audience: String) -> Said {
+fn give(state: &mut State, path: &str, way: String, audience: String) -> MockResponse {
     let token = format!("secret-token-{}-{}", state.given.len(), wall_us());
     let life = state.life_s;
     let is_aws = audience == "aws";
     let end_s = wall_us().div_ceil(1_000_000) + life;
     // Services that report the lifetime in seconds count it from the time of their response.
-    state.given.insert(token.clone(), Given { way, audience, ends_us: end_s * 1_000_000 });
+    state.given.insert(token.clone(), IssuedToken { way, audience, ends_us: end_s * 1_000_000 });
     let end = jiff::Timestamp::from_second(end_s.try_into().unwrap()).unwrap().to_string();
     let body = match path {
         "/" => format!(
@@ -98,10 +102,10 @@ fn give(state: &mut State, path: &str, way: String, audience: String) -> Said {
         "/metadata/identity/oauth2/token" => json!({ "access_token": token, "expires_in": life.to_string(), "expires_on": end_s.to_string() }),
         _ => json!({ "access_token": token, "expires_in": life, "token_type": "Bearer" }),
     };
-    Said::of(200, body.as_str().map_or_else(|| body.to_string(), str::to_owned))
+    MockResponse::new(200, body.as_str().map_or_else(|| body.to_string(), str::to_owned))
 }
 
-fn of_google(state: &State, got: &Got) -> Verdict {
+fn check_google(state: &State, got: &Got) -> Verdict {
     match got.field("grant_type").as_str() {
         "urn:ietf:params:oauth:grant-type:jwt-bearer" => {
             let claims = verified(state, &got.field("assertion"), "https://oauth2.googleapis.com/token")?;
@@ -119,7 +123,7 @@ fn of_google(state: &State, got: &Got) -> Verdict {
     }
 }
 
-fn of_entra(state: &State, got: &Got) -> Verdict {
+fn check_entra(state: &State, got: &Got) -> Verdict {
     let assertion = got.field("client_assertion");
     let here = format!("http://{}{}", got.header("host"), got.path);
     let is_asserted = got.field("client_assertion_type") == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";

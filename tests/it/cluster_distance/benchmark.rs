@@ -18,7 +18,7 @@ async fn latencies_ms(clients: &[GatewayClient], leader: usize, rounds: u32) -> 
     }
     let replies = replies(pending).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
-    let mut times_ms: Vec<f64> = replies.iter().map(|reply| reply.took().as_secs_f64() * 1_000.0).collect();
+    let mut times_ms: Vec<f64> = replies.iter().map(|reply| reply.elapsed().as_secs_f64() * 1_000.0).collect();
     times_ms.sort_by(f64::total_cmp);
     times_ms
 }

@@ -1,7 +1,7 @@
 //! Test cases for bad requests: bodies, framing, request heads, credentials and routes.
 
 use super::Expect::{Admin, Anthropic, Bare, Closed, Gemini, Openai, Served, ServedOrClosed};
-use super::{Case, Send, case};
+use super::{Case, SendMode, case};
 
 const CHAT: &str = "POST /v1/chat/completions HTTP/1.1";
 const MESSAGES: &str = r#""messages":[{"role":"user","content":"hello"}]"#;
@@ -145,10 +145,10 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
         framed("50 MB, if it may", &["Content-Length: 52428800", "Expect: 100-continue"], b"", too_large()),
         sent(
             "50 MB that come",
-            Send::Pour(wire.raw(CHAT, &["Content-Length: 52428800"], b""), vec![b' '; 1 << 20], 50),
+            SendMode::Pour(wire.raw(CHAT, &["Content-Length: 52428800"], b""), vec![b' '; 1 << 20], 50),
             too_large(),
         ),
-        sent("50 MB in chunks", Send::Pour(wire.raw(CHAT, &[chunked], b""), megabyte, 50), too_large()),
+        sent("50 MB in chunks", SendMode::Pour(wire.raw(CHAT, &[chunked], b""), megabyte, 50), too_large()),
         framed("a length of 2^64 and more", &["Content-Length: 99999999999999999999"], b"", Bare(400)),
         framed("a length below zero", &["Content-Length: -1"], b"", Bare(400)),
         framed("a length that is no number", &["Content-Length: ten"], b"", Bare(400)),
@@ -164,11 +164,11 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
         framed("a chunk of no size", &[chunked], b"zz\r\n{}\r\n0\r\n\r\n", Openai(400, "", "")),
         framed("a chunk of 2^64", &[chunked], b"ffffffffffffffffff\r\n{}", Openai(400, "", "")),
         framed("a chunk that is longer than it says", &[chunked], b"2\r\n{}{}{}\r\n0\r\n\r\n", Openai(400, "", "")),
-        sent("a body that stops", Send::Bytes(wire.raw(CHAT, &["Content-Length: 1000"], b"{\"model\"")), late()),
-        sent("chunks that stop", Send::Bytes(wire.raw(CHAT, &[chunked], b"5\r\n{\"mod\r\n")), late()),
-        sent("a body byte by byte", Send::Drip(wire.raw(CHAT, &["Content-Length: 1000"], b"{")), late()),
-        sent("a body cut off", Send::Closed(wire.raw(CHAT, &["Content-Length: 1000"], b"{")), invalid("")),
-        sent("half closed behind the request", Send::Closed(wire.chat("")), ServedOrClosed),
+        sent("a body that stops", SendMode::Bytes(wire.raw(CHAT, &["Content-Length: 1000"], b"{\"model\"")), late()),
+        sent("chunks that stop", SendMode::Bytes(wire.raw(CHAT, &[chunked], b"5\r\n{\"mod\r\n")), late()),
+        sent("a body byte by byte", SendMode::Drip(wire.raw(CHAT, &["Content-Length: 1000"], b"{")), late()),
+        sent("a body cut off", SendMode::Closed(wire.raw(CHAT, &["Content-Length: 1000"], b"{")), invalid("")),
+        sent("half closed behind the request", SendMode::Closed(wire.chat("")), ServedOrClosed),
         framed(
             "a gzip body",
             &["Content-Encoding: gzip", "Content-Length: 20"],
@@ -206,7 +206,7 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
     let long_path = format!("/v1/{}", "a".repeat(70_000));
     let pour = |name, start: &str, piece: &[u8], times, expect| Case {
         name,
-        send: Send::Pour(start.as_bytes().to_vec(), piece.to_vec(), times),
+        send: SendMode::Pour(start.as_bytes().to_vec(), piece.to_vec(), times),
         expect,
     };
     let old = format!(
@@ -246,7 +246,7 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
         bytes("a head that stops", b"POST /v1/chat/completions HTTP/1.1\r\nHost: ga", Closed),
         Case {
             name: "a head byte by byte",
-            send: Send::Drip(b"POST /v1/chat/completions HTTP/1.1\r\nX:".to_vec()),
+            send: SendMode::Drip(b"POST /v1/chat/completions HTTP/1.1\r\nX:".to_vec()),
             expect: Closed,
         },
         bytes("nothing at all", b"", Closed),

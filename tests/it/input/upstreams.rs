@@ -3,7 +3,7 @@
 use super::Expect::{BrokenStream, Openai, Passed, Served};
 use super::cases::Wire;
 use super::{Case, case};
-use support::{Act, Reply, Script};
+use support::{Reply, ReplyAction, Script};
 
 /// Returns the response that each bad-input case would get if it reached the upstream.
 fn fine() -> Reply {
@@ -11,7 +11,7 @@ fn fine() -> Reply {
 }
 
 fn raw(text: &str) -> Reply {
-    Reply { act: Act::Raw { bytes: text.as_bytes().to_vec() }, ..Reply::default() }
+    Reply { act: ReplyAction::Raw { bytes: text.as_bytes().to_vec() }, ..Reply::default() }
 }
 
 fn head(lines: &str, body: &str) -> Reply {
@@ -22,15 +22,18 @@ fn misdeeds() -> Vec<(&'static str, Reply)> {
     let many: String = (0..300).map(|i| format!("X-H{i}: 1\r\n")).collect();
     vec![
         ("hang", Reply::hang()),
-        ("stop in the middle", Reply { act: Act::HangAfter { chunks: 1 }, ..Reply::tokens(4) }),
+        ("stop in the middle", Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(4) }),
         ("garbage", Reply::garbage()),
         ("garbled JSON", Reply::garbage_json()),
         ("array", Reply::raw_body("application/json", "[1,2,3]")),
         ("page", Reply::raw_body("text/html", "<html>welcome</html>")),
         ("nothing", Reply::raw_body("application/json", "")),
-        ("close", Reply { act: Act::Close, ..Reply::default() }),
+        ("close", Reply { act: ReplyAction::Close, ..Reply::default() }),
         ("cut", Reply::cut_after(1)),
-        ("reset", Reply { act: Act::CutAfter { chunks: 1, reset: true }, chunk_delay_ms: 5, ..Reply::default() }),
+        (
+            "reset",
+            Reply { act: ReplyAction::CutAfter { chunks: 1, reset: true }, chunk_delay_ms: 5, ..Reply::default() },
+        ),
         ("long length", head("Content-Length: 1000\r\n", r#"{"id":"x"}"#)),
         ("short length", head("Content-Length: 5\r\n", r#"{"id":"x"}"#)),
         ("no number", head("Content-Length: ten\r\n", "{}")),
@@ -40,17 +43,20 @@ fn misdeeds() -> Vec<(&'static str, Reply)> {
         ("too much", Reply::giant_line(2 << 20)),
         (
             "elsewhere",
-            Reply { act: Act::Status { status: 302, body: None }, ..Reply::default() }
+            Reply { act: ReplyAction::Status { status: 302, body: None }, ..Reply::default() }
                 .header("location", "http://127.0.0.1:1/"),
         ),
         ("five hundred", Reply::status(500)),
         ("unavailable", Reply::status(503).header("retry-after", "7")),
-        ("too many", Reply::too_many(1)),
+        ("too many", Reply::rate_limited(1)),
         (
             "teapot",
-            Reply { act: Act::Status { status: 418, body: Some("short and stout".to_owned()) }, ..Reply::default() },
+            Reply {
+                act: ReplyAction::Status { status: 418, body: Some("short and stout".to_owned()) },
+                ..Reply::default()
+            },
         ),
-        ("error inside", Reply { act: Act::ErrorAfter { chunks: 1 }, ..Reply::default() }),
+        ("error inside", Reply { act: ReplyAction::ErrorAfter { chunks: 1 }, ..Reply::default() }),
     ]
 }
 

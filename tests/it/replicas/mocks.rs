@@ -14,11 +14,11 @@ use tokio::task::JoinHandle;
 /// A fake engine with a KV cache of 16,000 tokens.
 pub(super) struct Engine {
     pub(super) address: String,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<EngineState>,
     server: JoinHandle<()>,
 }
 
-pub(super) struct Shared {
+pub(super) struct EngineState {
     pub(super) is_well: AtomicBool,
     /// Whether the engine fails every request while still passing its health checks.
     pub(super) fails: AtomicBool,
@@ -31,7 +31,7 @@ pub(super) struct Shared {
 }
 
 /// A guard that counts a request as running until it gets a response or its connection closes.
-struct Running(Arc<Shared>);
+struct Running(Arc<EngineState>);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -43,8 +43,14 @@ impl Engine {
     /// Starts an engine that holds back every response.
     pub(super) async fn start() -> Self {
         let (fails, asked, running, most_running) = Default::default();
-        let shared =
-            Arc::new(Shared { is_well: true.into(), fails, answers: Semaphore::new(0), asked, running, most_running });
+        let shared = Arc::new(EngineState {
+            is_well: true.into(),
+            fails,
+            answers: Semaphore::new(0),
+            asked,
+            running,
+            most_running,
+        });
         let routes = Router::new()
             .route("/health", get(health))
             .route("/metrics", get(metrics))
@@ -78,18 +84,18 @@ async fn serve(routes: Router) -> (String, JoinHandle<()>) {
     (listener.local_addr().unwrap().to_string(), tokio::spawn(async { axum::serve(listener, routes).await.unwrap() }))
 }
 
-async fn health(State(shared): State<Arc<Shared>>) -> StatusCode {
+async fn health(State(shared): State<Arc<EngineState>>) -> StatusCode {
     if shared.is_well.load(Ordering::SeqCst) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
-async fn metrics(State(shared): State<Arc<Shared>>) -> String {
+async fn metrics(State(shared): State<Arc<EngineState>>) -> String {
     let running = shared.running.load(Ordering::SeqCst);
     format!(
         "vllm:num_requests_running{{engine=\"0\"}} {running}.0\nvllm:cache_config_info{{block_size=\"16\",num_gpu_blocks=\"1000\"}} 1.0\n"
     )
 }
 
-async fn chat(State(shared): State<Arc<Shared>>, Json(body): Json<Value>) -> Response {
+async fn chat(State(shared): State<Arc<EngineState>>, Json(body): Json<Value>) -> Response {
     let last = &body["messages"].as_array().unwrap().last().unwrap()["content"];
     shared.asked.lock().unwrap().push(last.as_str().unwrap().to_owned());
     if shared.fails.load(Ordering::SeqCst) {

@@ -14,13 +14,13 @@ pub(super) struct Fault {
     pub(super) named: (&'static str, &'static str),
     /// Other kinds of findings that may correctly be reported at the same time.
     pub(super) also: &'static [&'static str],
-    pub(super) fix: Mend,
+    pub(super) fix: Remedy,
     /// The number of requests that may fail despite retries.
     pub(super) may_fail: u64,
     pub(super) is_quick: bool,
 }
 
-pub(super) enum Mend {
+pub(super) enum Remedy {
     By(Work),
     /// Runs the first command that the finding suggests, with these values for its uppercase placeholders.
     Typed(&'static [(&'static str, &'static str)]),
@@ -32,7 +32,7 @@ const PLAIN: Fault = Fault {
     strike: |_| Box::pin(async {}),
     named: ("", ""),
     also: &[],
-    fix: Mend::Typed(&[]),
+    fix: Remedy::Typed(&[]),
     may_fail: 0,
     is_quick: false,
 };
@@ -76,7 +76,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("node_down", "does not respond"),
         also: GONE,
-        fix: Mend::By(start_again),
+        fix: Remedy::By(start_again),
         is_quick: true,
         ..PLAIN
     },
@@ -90,7 +90,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("node_down", "does not respond"),
         also: GONE,
-        fix: Mend::By(start_again),
+        fix: Remedy::By(start_again),
         ..PLAIN
     },
     Fault {
@@ -103,15 +103,15 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("not_ready", "Node 3 is not ready"),
         also: &["peers_unreachable", "node_down", "node_unreachable", "no_majority"],
-        fix: Mend::By(|site| {
+        fix: Remedy::By(|site| {
             Box::pin(async {
                 // Restart both nodes concurrently, because each waits for the other before it becomes ready.
                 let (first, rest) = site.cluster.nodes.split_at_mut(1);
                 let (one, two) = tokio::join!(first[0].restart(), rest[0].restart());
                 one.and(two).unwrap();
-                site.cluster.point_clients();
+                site.cluster.refresh_clients();
                 for node in [1, 2] {
-                    site.balancer.point(node - 1, site.cluster.nodes[node - 1].address().parse().unwrap());
+                    site.balancer.set_address(node - 1, site.cluster.nodes[node - 1].address().parse().unwrap());
                 }
             })
         }),
@@ -131,7 +131,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("stood_still", "stalled for"),
         also: GONE,
-        fix: Mend::By(|_| Box::pin(async {})),
+        fix: Remedy::By(|_| Box::pin(async {})),
         // Requests that the paused node had already started may fail.
         may_fail: 10,
         ..PLAIN
@@ -146,14 +146,14 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("node_cut_off", "is running"),
         also: &["peers_unreachable", "not_ready", "no_majority"],
-        fix: Mend::By(|site| Box::pin(async { site.cluster.isolate(site.struck, false) })),
+        fix: Remedy::By(|site| Box::pin(async { site.cluster.isolate(site.struck, false) })),
         ..PLAIN
     },
     Fault {
         name: "PostgreSQL dies",
         strike: |site| Box::pin(async { site.postgres.kill().unwrap() }),
         named: ("database_down", "Start the database"),
-        fix: Mend::By(|site| Box::pin(async { site.postgres.restart().unwrap() })),
+        fix: Remedy::By(|site| Box::pin(async { site.postgres.restart().unwrap() })),
         is_quick: true,
         ..PLAIN
     },
@@ -161,14 +161,14 @@ pub(super) const FAULTS: &[Fault] = &[
         name: "PostgreSQL hangs",
         strike: |site| Box::pin(async { site.postgres.pause().unwrap() }),
         named: ("database_down", "is not responding"),
-        fix: Mend::By(|site| Box::pin(async { site.postgres.resume().unwrap() })),
+        fix: Remedy::By(|site| Box::pin(async { site.postgres.resume().unwrap() })),
         ..PLAIN
     },
     Fault {
         name: "Redis dies",
         strike: |site| Box::pin(async { site.redis.kill().unwrap() }),
         named: ("redis_down", "Start Redis"),
-        fix: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
+        fix: Remedy::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
         ..PLAIN
     },
     Fault {
@@ -184,14 +184,14 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("redis_down", "maxmemory"),
-        fix: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
+        fix: Remedy::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
         ..PLAIN
     },
     Fault {
         name: "a provider answers 503",
         strike: |site| Box::pin(async { provider(site, Reply::status(503)) }),
         named: ("provider_down", "HTTP status 503"),
-        fix: Mend::By(provider_is_well),
+        fix: Remedy::By(provider_is_well),
         is_quick: true,
         ..PLAIN
     },
@@ -199,7 +199,7 @@ pub(super) const FAULTS: &[Fault] = &[
         name: "a provider refuses the gateway's key",
         strike: |site| Box::pin(async { provider(site, Reply::status(401)) }),
         named: ("provider_down", "gateway model target key set sick"),
-        fix: Mend::By(provider_is_well),
+        fix: Remedy::By(provider_is_well),
         ..PLAIN
     },
     Fault {
@@ -214,7 +214,7 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("provider_silent", "\"sick\" accepts requests but has not responded"),
-        fix: Mend::By(provider_is_well),
+        fix: Remedy::By(provider_is_well),
         ..PLAIN
     },
     Fault {
@@ -229,7 +229,7 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("provider_slow", "\"sick\" takes"),
-        fix: Mend::By(provider_is_well),
+        fix: Remedy::By(provider_is_well),
         ..PLAIN
     },
     Fault {
@@ -251,7 +251,7 @@ pub(super) const FAULTS: &[Fault] = &[
             "capacity_full",
             "its request rate limit has been reached; Raise the limit with `gateway model limits update slim",
         ),
-        fix: Mend::Typed(&[("N", "1000")]),
+        fix: Remedy::Typed(&[("N", "1000")]),
         ..PLAIN
     },
     Fault {
@@ -265,7 +265,7 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("limit_reached", "team:core has reached a rate limit"),
-        fix: Mend::By(|site| Box::pin(async { site.stop_asking() })),
+        fix: Remedy::By(|site| Box::pin(async { site.stop_asking() })),
         ..PLAIN
     },
     Fault {
@@ -277,14 +277,14 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("client_loops", "key:looping keeps sending requests that are rejected"),
-        fix: Mend::By(|site| Box::pin(async { site.stop_asking() })),
+        fix: Remedy::By(|site| Box::pin(async { site.stop_asking() })),
         ..PLAIN
     },
     Fault {
         name: "a node's clock is an hour ahead",
         strike: |site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::from_secs(3_600)).unwrap() }),
         named: ("clock_off", "Node 3"),
-        fix: Mend::By(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
+        fix: Remedy::By(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
         ..PLAIN
     },
     Fault {
@@ -293,7 +293,7 @@ pub(super) const FAULTS: &[Fault] = &[
             Box::pin(async {
                 let authority = site.cluster.authority().unwrap();
                 let dir = site.cluster.dir().join("tls2");
-                authority.write_ending(&dir, 2, Duration::from_secs(8)).unwrap();
+                authority.write_expiring(&dir, 2, Duration::from_secs(8)).unwrap();
             })
         },
         named: ("certificate_expired", "Node 2"),
@@ -305,7 +305,7 @@ pub(super) const FAULTS: &[Fault] = &[
             "no_majority",
             "node_refused",
         ],
-        fix: Mend::By(|site| {
+        fix: Remedy::By(|site| {
             Box::pin(async {
                 let authority = site.cluster.authority().unwrap();
                 let dir = site.cluster.dir().join("tls2");

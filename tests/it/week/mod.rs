@@ -7,7 +7,7 @@ mod faults;
 mod site;
 
 use crate::rig::report;
-use faults::{FAULTS, Fault, Mend};
+use faults::{FAULTS, Fault, Remedy};
 use site::{Finding, Site, command_in};
 use std::time::Duration;
 use support::clock;
@@ -19,7 +19,7 @@ const OVER_WITHIN: Duration = Duration::from_secs(150);
 const WATCHED: Duration = Duration::from_secs(3);
 
 /// The outcome of one fault.
-struct Line {
+struct FaultOutcome {
     said: String,
     named_after: Duration,
     over_after: Duration,
@@ -52,7 +52,7 @@ async fn each_fault_is_diagnosed_correctly_and_fixed_by_the_suggested_remedy() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
+async fn strike(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> {
     let before = site.calm().await?;
     let is_new = |finding: &Finding| !before.iter().any(|known| known.is_of(finding));
     let first = site.traffic.begun();
@@ -62,19 +62,19 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
     let is_it = |finding: &Finding| finding.kind == kind && finding.text().contains(words);
     let mut said = None;
     let mut last = Vec::new();
-    while said.is_none() && clock::since(began) < NAMED_WITHIN {
+    while said.is_none() && clock::elapsed_since(began) < NAMED_WITHIN {
         last = site.doctor().await.into_iter().filter(is_new).collect();
         said = last.iter().find(|finding| is_it(finding)).cloned();
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    let named_after = clock::since(began);
+    let named_after = clock::elapsed_since(began);
     let blamed = |found: &[Finding]| {
         let innocent = |finding: &&Finding| !is_it(finding) && !fault.also.contains(&&*finding.kind);
         found.iter().find(innocent).map(|finding| format!("blames {}", finding.text()))
     };
     let mut outcome = said.clone().ok_or_else(|| format!("never says {kind} {words}: {last:?}"));
     let watched = clock::boot_us();
-    while clock::since(watched) < WATCHED && outcome.is_ok() {
+    while clock::elapsed_since(watched) < WATCHED && outcome.is_ok() {
         let now: Vec<Finding> = site.doctor().await.into_iter().filter(is_new).collect();
         if let Some(why) = blamed(&now) {
             outcome = Err(why);
@@ -83,12 +83,12 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
     }
     let fixed_us = clock::boot_us();
     match (&fault.fix, &said) {
-        (Mend::By(work), _) => work(site).await,
-        (Mend::Typed(value), Some(finding)) => match command_in(&finding.next, value) {
+        (Remedy::By(work), _) => work(site).await,
+        (Remedy::Typed(value), Some(finding)) => match command_in(&finding.next, value) {
             Some(words) => site.gateway(&words).await?,
             None => return Err(format!("names no command: {}", finding.next)),
         },
-        (Mend::Typed(_), None) => {}
+        (Remedy::Typed(_), None) => {}
     }
     let outcome = outcome?;
     loop {
@@ -97,17 +97,17 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
         if left.is_empty() {
             break;
         }
-        if clock::since(fixed_us) > OVER_WITHIN {
+        if clock::elapsed_since(fixed_us) > OVER_WITHIN {
             return Err(format!("persists after the fix: {left:?}"));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     site.stop_asking();
-    let over_after = clock::since(fixed_us);
+    let over_after = clock::elapsed_since(fixed_us);
     let all = site.traffic.begun() - first;
     let (failed, why) = site.traffic.failed_since(first).await;
     if failed > fault.may_fail {
         return Err(format!("{failed} of {all} requests failed: {why:?}"));
     }
-    Ok(Line { said: outcome.what, named_after, over_after, requests: (all, failed) })
+    Ok(FaultOutcome { said: outcome.what, named_after, over_after, requests: (all, failed) })
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use support::{
-    Authority, Balancer, Cluster, ClusterBuilder, GatewayClient, PostgresServer, RedisServer, Reply, Script, WallClock,
+    Balancer, Cluster, ClusterBuilder, GatewayClient, PostgresServer, RedisServer, Reply, Script, TestCa, WallClock,
     clock,
 };
 use tokio::task::JoinHandle;
@@ -105,7 +105,7 @@ impl Traffic {
 async fn until_long(is_so: impl AsyncFn() -> bool) {
     let began = clock::boot_us();
     while !is_so().await {
-        assert!(clock::since(began) < super::OVER_WITHIN, "some requests never end");
+        assert!(clock::elapsed_since(began) < super::OVER_WITHIN, "some requests never end");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -148,7 +148,7 @@ impl Site {
         let postgres = PostgresServer::start().unwrap();
         let redis = RedisServer::start().unwrap();
         let builder = ClusterBuilder::new(GATEWAYD, 3)
-            .mutual_tls(Authority::new().unwrap())
+            .mutual_tls(TestCa::new().unwrap())
             .pool("m", |pool| pool.rps(1_000))
             .pool("sick", |pool| pool)
             .pool("slim", |pool| pool.rps(1))
@@ -198,7 +198,7 @@ impl Site {
             if found.iter().all(Finding::is_past) {
                 return Ok(found);
             }
-            if clock::since(began) > super::OVER_WITHIN {
+            if clock::elapsed_since(began) > super::OVER_WITHIN {
                 return Err(format!("something is wrong before it: {found:?}"));
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -208,7 +208,7 @@ impl Site {
     /// Restarts a node and points the load balancer at its address.
     pub(super) async fn restart(&mut self, node: usize) {
         self.cluster.restart(node).await.unwrap();
-        self.balancer.point(node - 1, self.cluster.nodes[node - 1].address().parse().unwrap());
+        self.balancer.set_address(node - 1, self.cluster.nodes[node - 1].address().parse().unwrap());
     }
 
     /// Makes a client request `model` repeatedly, with `at_once` concurrent requests, until it is stopped.

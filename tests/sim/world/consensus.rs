@@ -78,8 +78,8 @@ impl World {
         if !self.nodes[leader].ready {
             let node = &mut self.nodes[leader];
             let now = node.boot(self.now);
-            node.clock.lead(self.term, node.state.stamp(), now);
-            node.policy.begin_term(self.term, now);
+            node.clock.start_term(self.term, node.state.stamp(), now);
+            node.policy.start_term(self.term, now);
             node.ready = true;
         }
         for (index, outcome) in applied {
@@ -90,7 +90,7 @@ impl World {
         self.schedule_poll(leader);
     }
 
-    pub(super) fn finish_round(&mut self, leader: usize, index: usize, applied: &crate::entry::Applied) {
+    pub(super) fn finish_round(&mut self, leader: usize, index: usize, applied: &crate::entry::ApplyResult) {
         let this = &mut self.nodes[leader];
         if this.round.as_ref().is_none_or(|(own, term, _)| *own != index || *term != applied.at.term) {
             return;
@@ -186,7 +186,7 @@ impl World {
     }
 }
 
-pub(super) fn ups_of(plan: &Plan, applied: &crate::entry::Applied) -> Vec<(NodeId, u64, Incarnation)> {
+pub(super) fn ups_of(plan: &Plan, applied: &crate::entry::ApplyResult) -> Vec<(NodeId, u64, Incarnation)> {
     let ups = plan.ops.iter().zip(&applied.outcomes).filter_map(|(op, outcome)| match (op, outcome) {
         (Op::NodeUp { node, life, .. }, Outcome::Up(incarnation)) => Some((*node, *life, *incarnation)),
         _ => None,

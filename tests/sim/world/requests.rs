@@ -97,8 +97,8 @@ impl World {
         }
         let now = self.nodes[node].boot(self.now);
         let Some(mut running) = self.nodes[node].running.remove(&id) else { return };
-        if !self.nodes[node].holder.may_send(now, &running.ticket) {
-            self.nodes[node].holder.give_back(running.ticket);
+        if !self.nodes[node].holder.can_send(now, &running.ticket) {
+            self.nodes[node].holder.release(running.ticket);
             self.admit(node, running.job);
             return;
         }
@@ -122,7 +122,7 @@ impl World {
         }
         self.check_rare_caller(&running.job);
         if self.setup.tenants && !running.job.request.tenants.is_empty() {
-            self.report.cost += monthly(self.setup.plenty).0.of(spent(&running.job));
+            self.report.cost += monthly(self.setup.plenty).0.units(spent(&running.job));
             self.report.session_cost += u64::from(self.setup.sessions) * spent(&running.job).cost_nano_usd;
         }
         let runs_us = running.job.runs_us;
@@ -151,7 +151,7 @@ impl World {
 
     pub(super) fn leave(&mut self, node: usize, life: u64, wait: WaitId) {
         if self.nodes[node].life == life && self.nodes[node].waiting.remove(&wait).is_some() {
-            self.nodes[node].holder.leave(wait);
+            self.nodes[node].holder.cancel_wait(wait);
             self.schedule_poll(node);
         }
     }
@@ -162,7 +162,7 @@ pub(super) const LARGE_MAX: u64 = 24_000;
 
 /// Returns the tenant's monthly quota. With `is_plenty`, it is a token quota, so that nodes hold slices of it.
 pub(super) fn monthly(is_plenty: bool) -> (QuotaKind, u64) {
-    if is_plenty { (QuotaWindow::Month.tokens(), 150_000) } else { (QuotaWindow::Month.money(), 12_000) }
+    if is_plenty { (QuotaWindow::Month.tokens(), 150_000) } else { (QuotaWindow::Month.budget(), 12_000) }
 }
 
 /// Returns a tenant with a daily token quota and a monthly quota. A run exhausts both quotas.
@@ -200,7 +200,7 @@ pub(super) const SESSION_BUDGET: u64 = 4_000;
 
 /// Returns a session whose budget is exhausted before the quotas of its tenant.
 pub(super) fn session() -> TenantLimits {
-    let quotas = Quotas::default().with(QuotaWindow::Total.money(), Some(QuotaLimit::hard(SESSION_BUDGET)));
+    let quotas = Quotas::default().with(QuotaWindow::Total.budget(), Some(QuotaLimit::hard(SESSION_BUDGET)));
     let scope = Scope::session([1; 16], [0x80; 8]);
     TenantLimits { concurrent: Some(4), quotas, ..TenantLimits::unlimited(scope, 1) }
 }

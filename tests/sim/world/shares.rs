@@ -12,7 +12,7 @@ impl World {
             if node.state.pools_version() >= node.disk.pools_version {
                 node.holder.set_pool(pool.id, pool.terms);
                 if pool.provider.is_resting {
-                    node.holder.rest_pool(pool.id, node.state.at().index);
+                    node.holder.back_off_pool(pool.id, node.state.last_applied().index);
                 }
             }
         }
@@ -25,8 +25,8 @@ impl World {
     pub(super) fn look_at_shares(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         if this.asks_first {
-            let known = this.state.who(NodeId(node as u64)).map(|who| who.incarnation);
-            if !this.ups_asked || known != Some(this.holder.who().incarnation) {
+            let known = this.state.lease_id(NodeId(node as u64)).map(|who| who.incarnation);
+            if !this.ups_asked || known != Some(this.holder.lease_id().incarnation) {
                 return;
             }
             this.asks_first = false;
@@ -39,7 +39,7 @@ impl World {
         let Some(mode) = pool.mode else { return };
         let (share, version) = this.state.share(POOL, NodeId(node as u64));
         if share == this.disk.share && this.disk.pools_version > 0 {
-            this.holder.set_kept(version.map(|version| (POOL, version)).into_iter().collect());
+            this.holder.set_persisted_shares(version.map(|version| (POOL, version)).into_iter().collect());
             if (mode, pool.common) == (this.disk.mode, this.disk.common) {
                 return;
             }

@@ -28,7 +28,7 @@ pub type Event = (u64, u64);
 
 /// The interval with the highest usage compared with its allowance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Worst {
+pub struct WorstInterval {
     /// The time of the interval's first event.
     pub from_us: u64,
     /// The time of the interval's last event.
@@ -58,24 +58,24 @@ impl Curve {
     }
 
     /// Returns the worst interval, or `None` if there are no events. Takes O(n log n) time, or O(n) for sorted events.
-    pub fn worst(&self, events: &[Event]) -> Option<Worst> {
+    pub fn worst_interval(&self, events: &[Event]) -> Option<WorstInterval> {
         let mut events = events.to_vec();
         events.sort_by_key(|&(at, _)| at);
-        let mut best: Option<(i128, Worst)> = None;
+        let mut best: Option<(i128, WorstInterval)> = None;
         // The smallest C_{i-1} - R t_i so far, with its t_i and C_{i-1}.
         let mut floor: Option<(i128, u64, u128)> = None;
         let mut total: u128 = 0;
         for &(at, amount) in &events {
             let refilled = i128::from(at) * i128::from(self.units);
-            let start = self.scaled(total) - refilled;
+            let start = self.scale(total) - refilled;
             if floor.is_none_or(|(low, ..)| start < low) {
                 floor = Some((start, at, total));
             }
             total += u128::from(amount);
             let Some((low, from_us, before)) = floor else { continue };
-            let excess = self.scaled(total) - refilled - low - self.allowance();
+            let excess = self.scale(total) - refilled - low - self.allowance();
             if best.is_none_or(|(most, _)| excess > most) {
-                let worst = Worst { from_us, to_us: at, amount: total - before, excess: self.units_of(excess) };
+                let worst = WorstInterval { from_us, to_us: at, amount: total - before, excess: self.unscale(excess) };
                 best = Some((excess, worst));
             }
         }
@@ -87,7 +87,7 @@ impl Curve {
     /// # Errors
     /// Returns an error if the limit was exceeded. The message describes the worst interval.
     pub fn check(&self, events: &[Event]) -> Result<(), String> {
-        match self.worst(events) {
+        match self.worst_interval(events) {
             Some(worst) if worst.excess > 0 => Err(format!(
                 "{} units in {} us (from {} to {}) are {} above burst {} + {}/{}us with a slack of {} us",
                 worst.amount,
@@ -109,11 +109,11 @@ impl Curve {
         i128::from(self.burst) * i128::from(self.per_us) + i128::from(self.units) * i128::from(self.slack_us)
     }
 
-    fn scaled(&self, amount: u128) -> i128 {
+    fn scale(&self, amount: u128) -> i128 {
         i128::try_from(amount).unwrap_or(i128::MAX / 2).saturating_mul(i128::from(self.per_us))
     }
 
-    fn units_of(&self, scaled: i128) -> i128 {
+    fn unscale(&self, scaled: i128) -> i128 {
         -(-scaled).div_euclid(i128::from(self.per_us.max(1)))
     }
 }
@@ -136,14 +136,14 @@ mod tests {
                 worst = worst.max(Some(excess));
             }
         }
-        worst.map(|excess| curve.units_of(excess))
+        worst.map(|excess| curve.unscale(excess))
     }
 
     #[test]
     fn a_full_burst_is_allowed_and_one_more_unit_is_not() {
         let curve = Curve::per_sec(10, 100);
         assert_eq!(curve.check(&[(5, 60), (5, 40)]), Ok(()));
-        let worst = curve.worst(&[(5, 60), (5, 41)]).unwrap();
+        let worst = curve.worst_interval(&[(5, 60), (5, 41)]).unwrap();
         assert_eq!((worst.excess, worst.amount, worst.from_us, worst.to_us), (1, 101, 5, 5));
     }
 
@@ -151,14 +151,14 @@ mod tests {
     fn a_violation_across_a_window_boundary_is_detected() {
         let curve = Curve::per_min(60, 60);
         let edge = [(59_000_000, 60), (61_000_000, 60)];
-        assert_eq!(curve.worst(&edge).unwrap().excess, 58);
+        assert_eq!(curve.worst_interval(&edge).unwrap().excess, 58);
         assert!(curve.check(&edge).unwrap_err().contains("58 above"));
         assert_eq!(curve.slack(Duration::from_secs(58)).check(&edge), Ok(()));
     }
 
     #[test]
     fn an_empty_run_breaks_no_limit() {
-        assert_eq!(Curve::per_sec(1, 1).worst(&[]), None);
+        assert_eq!(Curve::per_sec(1, 1).worst_interval(&[]), None);
     }
 
     proptest! {
@@ -168,7 +168,7 @@ mod tests {
             units in 0u64..2_000, per_us in 1u64..1_000, burst in 0u64..200, slack_us in 0u64..100,
         ) {
             let curve = Curve { units, per_us, burst, slack_us };
-            let worst = curve.worst(&events);
+            let worst = curve.worst_interval(&events);
             prop_assert_eq!(worst.map(|w| w.excess), naive(&curve, &events));
             if let Some(worst) = worst {
                 let inside: u128 = events.iter()

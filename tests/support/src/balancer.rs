@@ -12,9 +12,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// The interval between readiness probes. `PROBE_WITHIN` is the timeout of each probe.
-const PROBE_EVERY: Duration = Duration::from_millis(100);
-const PROBE_WITHIN: Duration = Duration::from_secs(1);
+/// The interval between readiness probes. `PROBE_TIMEOUT` is the timeout of each probe.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running load balancer, which stops when dropped.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Balancer {
     }
 
     /// Updates the address of the gateway at index `at`.
-    pub fn point(&self, at: usize, address: SocketAddr) {
+    pub fn set_address(&self, at: usize, address: SocketAddr) {
         *self.backends[at].address.lock().unwrap_or_else(PoisonError::into_inner) = address;
     }
 
@@ -76,15 +76,15 @@ impl Balancer {
     }
 
     /// Returns the number of connections assigned to each gateway.
-    pub fn given(&self) -> Vec<usize> {
+    pub fn connection_counts(&self) -> Vec<usize> {
         self.backends.iter().map(|backend| backend.given.load(Ordering::Relaxed)).collect()
     }
 
     /// Waits until a gateway's readiness equals `is_ready`. Returns `false` on timeout.
-    pub async fn ready(&self, at: usize, is_ready: bool, patience: Duration) -> bool {
+    pub async fn wait_readiness(&self, at: usize, is_ready: bool, patience: Duration) -> bool {
         let began_us = clock::boot_us();
         while self.is_ready(at) != is_ready {
-            if clock::since(began_us) > patience {
+            if clock::elapsed_since(began_us) > patience {
                 return false;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -94,15 +94,15 @@ impl Balancer {
 }
 
 async fn probe(backends: Arc<[Backend]>, at: usize) {
-    let mut ticks = tokio::time::interval(PROBE_EVERY);
+    let mut ticks = tokio::time::interval(PROBE_INTERVAL);
     loop {
         ticks.tick().await;
-        let answer = tokio::time::timeout(PROBE_WITHIN, says_ready(backends[at].address())).await;
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, check_ready(backends[at].address())).await;
         backends[at].ready.store(matches!(answer, Ok(Ok(true))), Ordering::Release);
     }
 }
 
-async fn says_ready(address: SocketAddr) -> std::io::Result<bool> {
+async fn check_ready(address: SocketAddr) -> std::io::Result<bool> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(b"GET /health/ready HTTP/1.1\r\nhost: gateway\r\nconnection: close\r\n\r\n").await?;
     let mut status = [0; 12];
@@ -119,11 +119,11 @@ async fn accept(listener: TcpListener, backends: Arc<[Backend]>) {
         let Some(at) = order.into_iter().find(|&at| backends[at].ready.load(Ordering::Acquire)) else { continue };
         next = at + 1;
         backends[at].given.fetch_add(1, Ordering::Relaxed);
-        carried.spawn(carry(client, backends[at].address()));
+        carried.spawn(forward(client, backends[at].address()));
     }
 }
 
-async fn carry(mut client: TcpStream, address: SocketAddr) {
+async fn forward(mut client: TcpStream, address: SocketAddr) {
     let Ok(mut gateway) = TcpStream::connect(address).await else { return };
     let _ = (client.set_nodelay(true), gateway.set_nodelay(true));
     let _ = copy_bidirectional(&mut client, &mut gateway).await;

@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 
 /// A certificate authority (CA) that signs node certificates.
 #[derive(Debug)]
-pub struct Authority {
+pub struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
@@ -25,13 +25,13 @@ pub struct CertificateFiles {
 
 impl CertificateFiles {
     /// Returns the paths of the certificate files in `dir`.
-    pub fn within(dir: &Path) -> Self {
+    pub fn in_dir(dir: &Path) -> Self {
         Self { cert: dir.join("cert.pem"), key: dir.join("key.pem"), ca: dir.join("ca.pem") }
     }
 
     fn write(dir: &Path, cert: &str, key: &str, ca: &str) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
-        let files = Self::within(dir);
+        let files = Self::in_dir(dir);
         for (path, text) in [(&files.cert, cert), (&files.key, key), (&files.ca, ca)] {
             std::fs::write(path, text)?;
         }
@@ -39,7 +39,7 @@ impl CertificateFiles {
     }
 }
 
-impl Authority {
+impl TestCa {
     /// Creates a certificate authority.
     ///
     /// # Errors
@@ -72,7 +72,7 @@ impl Authority {
     ///
     /// # Errors
     /// Returns an error if key generation fails.
-    pub fn of_node(&self, node: usize) -> anyhow::Result<(String, String)> {
+    pub fn issue_for_node(&self, node: usize) -> anyhow::Result<(String, String)> {
         self.sign(CertificateParams::new(vec![format!("node-{node}")])?)
     }
 
@@ -86,7 +86,7 @@ impl Authority {
     /// # Errors
     /// Returns an error if the files cannot be generated or written.
     pub fn write(&self, dir: &Path, node: usize) -> anyhow::Result<CertificateFiles> {
-        let (cert, key) = self.of_node(node)?;
+        let (cert, key) = self.issue_for_node(node)?;
         CertificateFiles::write(dir, &cert, &key, &self.pem)
     }
 
@@ -106,7 +106,7 @@ impl Authority {
     ///
     /// # Errors
     /// Returns an error if the files cannot be generated or written.
-    pub fn write_ending(&self, dir: &Path, node: usize, within: Duration) -> anyhow::Result<CertificateFiles> {
+    pub fn write_expiring(&self, dir: &Path, node: usize, within: Duration) -> anyhow::Result<CertificateFiles> {
         let ends = Duration::from_micros(crate::clock::wall_us()) + within;
         let ends = OffsetDateTime::from_unix_timestamp(i64::try_from(ends.as_secs())?)?;
         let mut own = Self::params()?;

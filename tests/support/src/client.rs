@@ -169,7 +169,10 @@ impl GatewayClient {
             if is_so(&metrics) {
                 return Ok(metrics);
             }
-            anyhow::ensure!(clock::since(started_us) < patience, "the metrics never came to be so: {metrics:?}");
+            anyhow::ensure!(
+                clock::elapsed_since(started_us) < patience,
+                "the metrics never came to be so: {metrics:?}"
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -22,7 +22,7 @@ pub fn wall_us() -> u64 {
 }
 
 /// Returns the time elapsed since a timestamp from [`boot_us`].
-pub fn since(earlier_us: u64) -> Duration {
+pub fn elapsed_since(earlier_us: u64) -> Duration {
     Duration::from_micros(boot_us().saturating_sub(earlier_us))
 }
 

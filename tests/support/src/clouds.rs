@@ -1,7 +1,7 @@
 //! Isolates test gateways from cloud services and from the cloud credentials of the user who runs the tests.
 
 /// Returns whether an environment variable may give access to a cloud identity.
-pub fn is_of_cloud(name: &str) -> bool {
+pub fn is_cloud_variable(name: &str) -> bool {
     let beginnings =
         "GOOGLE_ GCLOUD_ GCE_ CLOUDSDK_ CLOUD_ML_ ANTHROPIC_VERTEX_ ANTHROPIC_FOUNDRY_ AZURE_ IDENTITY_ MSI_ AWS_";
     beginnings.split(' ').any(|start| name.starts_with(start))
@@ -9,7 +9,7 @@ pub fn is_of_cloud(name: &str) -> bool {
 
 /// Returns environment variables that redirect all token and model services to `address`, and that prevent reading
 /// files from the home directory.
-pub fn at_loopback(address: &str) -> Vec<(&'static str, String)> {
+pub fn loopback_env(address: &str) -> Vec<(&'static str, String)> {
     let urls = [
         "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS",
         "GOOGLE_VERTEX_BASE_URL",

@@ -1,6 +1,6 @@
 //! A test cluster of gateways in front of one scripted upstream. The links between the nodes can be cut.
 
-use crate::certificates::Authority;
+use crate::certificates::TestCa;
 use crate::client::GatewayClient;
 use crate::config::{Config, Pool};
 use crate::gateway::{GatewayBuilder, GatewayProcess};
@@ -17,7 +17,7 @@ use std::time::Duration;
 use toml::Value;
 
 /// The timeout for electing a leader.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A builder for a [`Cluster`].
 #[derive(Debug)]
@@ -26,15 +26,15 @@ pub struct ClusterBuilder {
     size: usize,
     script: Script,
     settings: Vec<(String, Value)>,
-    pools: Vec<(String, Change)>,
+    pools: Vec<(String, ConfigurePool)>,
     lean: bool,
-    authority: Option<Authority>,
+    authority: Option<TestCa>,
     distance: Distance,
     node_distances: BTreeMap<usize, Distance>,
 }
 
 /// A function that sets a pool's limits.
-type Change = fn(Pool) -> Pool;
+type ConfigurePool = fn(Pool) -> Pool;
 
 /// A running cluster of nodes 1 to N, with a client for each node and a shared upstream.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub struct Cluster {
     pub clients: Vec<GatewayClient>,
     peers: Vec<SocketAddr>,
     links: BTreeMap<(usize, usize), Link>,
-    authority: Option<Authority>,
+    authority: Option<TestCa>,
     dir: tempfile::TempDir,
 }
 
@@ -83,14 +83,14 @@ impl ClusterBuilder {
 
     /// Enables mutual TLS between the nodes, with certificates signed by `authority`.
     #[must_use]
-    pub fn mutual_tls(mut self, authority: Authority) -> Self {
+    pub fn mutual_tls(mut self, authority: TestCa) -> Self {
         self.authority = Some(authority);
         self
     }
 
     /// Adds a pool that is served by the scripted upstream.
     #[must_use]
-    pub fn pool(mut self, model: &str, change: Change) -> Self {
+    pub fn pool(mut self, model: &str, change: ConfigurePool) -> Self {
         self.pools.push((model.to_owned(), change));
         self
     }
@@ -111,7 +111,7 @@ impl ClusterBuilder {
 
     /// Makes the upstream record only counters.
     #[must_use]
-    pub fn lean(mut self) -> Self {
+    pub fn counters_only(mut self) -> Self {
         self.lean = true;
         self
     }
@@ -130,7 +130,7 @@ impl ClusterBuilder {
             for to in (1..=self.size).filter(|&to| to != from) {
                 let of_nodes = [from, to].into_iter().filter_map(|node| self.node_distances.get(&node).copied());
                 let distance = of_nodes.max_by_key(|distance| distance.round_trip).unwrap_or(self.distance);
-                links.insert((from, to), Link::at(distance, peers[to - 1]).await?);
+                links.insert((from, to), Link::with_distance(distance, peers[to - 1]).await?);
             }
         }
         let mut starts = Vec::new();
@@ -188,7 +188,7 @@ impl Cluster {
     }
 
     /// Returns the CA that signed the node certificates, if mutual TLS is enabled.
-    pub fn authority(&self) -> Option<&Authority> {
+    pub fn authority(&self) -> Option<&TestCa> {
         self.authority.as_ref()
     }
 
@@ -219,7 +219,7 @@ impl Cluster {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, agreed).await.context("the nodes did not agree on a leader in time")
+        tokio::time::timeout(ELECTION_TIMEOUT, agreed).await.context("the nodes did not agree on a leader in time")
     }
 
     /// Changes the network latency between a running node and all others.
@@ -245,12 +245,12 @@ impl Cluster {
     /// Returns an error if [`GatewayProcess::restart`] fails.
     pub async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
         self.nodes[node - 1].restart().await?;
-        self.point_clients();
+        self.refresh_clients();
         Ok(())
     }
 
     /// Points every client at the current port of its node.
-    pub fn point_clients(&mut self) {
+    pub fn refresh_clients(&mut self) {
         for (node, client) in self.nodes.iter().zip(&mut self.clients) {
             *client = GatewayClient::new(&node.base_url(), client.key(), ADMIN_KEY);
         }

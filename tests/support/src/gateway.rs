@@ -64,7 +64,7 @@ impl GatewayBuilder {
 
     /// Sets the timeout for the gateway to become ready. The default is 30 seconds.
     #[must_use]
-    pub fn patience(mut self, patience: Duration) -> Self {
+    pub fn ready_timeout(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
@@ -256,11 +256,11 @@ impl GatewayProcess {
         }
         let mut command = Command::new(&self.builder.binary);
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("TOKLIGENCE_") || clouds::is_of_cloud(&name.to_string_lossy()) {
+            if name.to_string_lossy().starts_with("TOKLIGENCE_") || clouds::is_cloud_variable(&name.to_string_lossy()) {
                 command.env_remove(name);
             }
         }
-        command.envs(clouds::at_loopback("127.0.0.1:1"));
+        command.envs(clouds::loopback_env("127.0.0.1:1"));
         match &self.builder.config {
             Some(config) => {
                 let file = self.dir.with_extension("toml");
@@ -292,7 +292,7 @@ impl GatewayProcess {
                 self.child = None;
                 bail!("the gateway ended with {status} before it was ready:\n{}", self.log_tail());
             }
-            if clock::since(started_us) > self.builder.patience {
+            if clock::elapsed_since(started_us) > self.builder.patience {
                 bail!("the gateway was not ready in {:?}:\n{}", self.builder.patience, self.log_tail());
             }
             tokio::time::sleep(Duration::from_millis(5)).await;

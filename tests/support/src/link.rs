@@ -66,15 +66,15 @@ impl Link {
     ///
     /// # Errors
     /// Returns an error if no port can be bound.
-    pub async fn to(target: SocketAddr) -> std::io::Result<Self> {
-        Self::at(Distance::default(), target).await
+    pub async fn start(target: SocketAddr) -> std::io::Result<Self> {
+        Self::with_distance(Distance::default(), target).await
     }
 
     /// Starts a link to `target` with the given latency.
     ///
     /// # Errors
     /// Returns an error if no port can be bound.
-    pub async fn at(distance: Distance, target: SocketAddr) -> std::io::Result<Self> {
+    pub async fn with_distance(distance: Distance, target: SocketAddr) -> std::io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
         let listener = socket.listen(4096)?;

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running marketplace process, which is killed when dropped.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl MarketplaceProcess {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, up).await.context("the marketplace does not answer")?;
+        tokio::time::timeout(STARTUP_TIMEOUT, up).await.context("the marketplace does not answer")?;
         self.admin_key = std::fs::read_to_string(self.dir.path().join("admin-key"))?;
         Ok(())
     }
@@ -104,7 +104,7 @@ impl MarketplaceProcess {
     ///
     /// # Errors
     /// Returns an error if the request does not succeed.
-    pub async fn ask(&self, method: &str, path: &str, key: Option<&str>, body: Value) -> anyhow::Result<Value> {
+    pub async fn request(&self, method: &str, path: &str, key: Option<&str>, body: Value) -> anyhow::Result<Value> {
         let request = self.http.request(method.parse()?, format!("http://{}{path}", self.address));
         let request = request.bearer_auth(key.unwrap_or(&self.admin_key));
         let answer = if body.is_null() { request } else { request.json(&body) }.send().await?;
@@ -120,11 +120,11 @@ impl MarketplaceProcess {
     /// Returns an error if the marketplace rejects the request.
     pub async fn account(&self, name: &str, usd: f64) -> anyhow::Result<[String; 2]> {
         let email = serde_json::json!({ "email": format!("{name}@example.org") });
-        let made = self.ask("POST", "/users", None, email).await?;
+        let made = self.request("POST", "/users", None, email).await?;
         let [id, key] = ["id", "api_key"].map(|field| made[field].as_str().unwrap_or_default().to_owned());
         if usd > 0.0 {
             let credit = serde_json::json!({ "user_id": id, "usd": usd, "reference": name });
-            self.ask("POST", "/admin/credit", None, credit).await?;
+            self.request("POST", "/admin/credit", None, credit).await?;
         }
         Ok([id, key])
     }
@@ -142,13 +142,13 @@ impl Recorder {
     ///
     /// # Errors
     /// Returns an error if no port is free.
-    pub async fn to(target: SocketAddr) -> std::io::Result<Self> {
+    pub async fn start(target: SocketAddr) -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let recorder = Self { address: listener.local_addr()?, sent: Arc::default() };
         let sent = recorder.sent.clone();
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
-                tokio::spawn(carry(caller, target, sent.clone()));
+                tokio::spawn(forward(caller, target, sent.clone()));
             }
         });
         Ok(recorder)
@@ -165,7 +165,7 @@ impl Recorder {
     }
 }
 
-async fn carry(caller: TcpStream, target: SocketAddr, sent: Arc<Mutex<Vec<u8>>>) -> std::io::Result<()> {
+async fn forward(caller: TcpStream, target: SocketAddr, sent: Arc<Mutex<Vec<u8>>>) -> std::io::Result<()> {
     let mut answers_to = caller;
     let mut to = TcpStream::connect(target).await?;
     let (mut from, mut back) = answers_to.split();

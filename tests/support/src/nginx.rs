@@ -1,6 +1,6 @@
 //! A real nginx that puts TLS, and optionally HTTP/2, in front of a plain HTTP server. It is killed when dropped.
 
-use crate::certificates::{Authority, CertificateFiles};
+use crate::certificates::{CertificateFiles, TestCa};
 use crate::ports::free_addresses;
 use crate::process::wait_until;
 use anyhow::Context;
@@ -34,7 +34,7 @@ impl Nginx {
     /// Returns an error if nginx is not installed or does not start.
     pub fn start(backend: SocketAddr, version: HttpVersion, directives: &str) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
-        let certificates = Authority::new()?.write_for(dir.path(), "127.0.0.1")?;
+        let certificates = TestCa::new()?.write_for(dir.path(), "127.0.0.1")?;
         let address = free_addresses(1)?[0];
         let http2 = if version == HttpVersion::Http2 { "http2" } else { "" };
         let temp_paths =

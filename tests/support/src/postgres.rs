@@ -123,7 +123,7 @@ impl PostgresServer {
     ///
     /// # Errors
     /// Returns an error if any step fails.
-    pub fn own(&self, database: &str, owner: &str, password: &str) -> anyhow::Result<String> {
+    pub fn set_owner(&self, database: &str, owner: &str, password: &str) -> anyhow::Result<String> {
         let made =
             format!("CREATE ROLE {owner} LOGIN PASSWORD '{password}'; ALTER DATABASE {database} OWNER TO {owner}");
         self.sql("postgres", &made)?;
@@ -180,7 +180,7 @@ impl PostgresServer {
     /// # Errors
     /// Returns an error if the server is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
-        self.each(Signal::STOP)
+        self.signal_all(Signal::STOP)
     }
 
     /// Resumes all server processes.
@@ -188,10 +188,10 @@ impl PostgresServer {
     /// # Errors
     /// Returns an error if the server is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
-        self.each(Signal::CONT)
+        self.signal_all(Signal::CONT)
     }
 
-    fn each(&self, what: Signal) -> anyhow::Result<()> {
+    fn signal_all(&self, what: Signal) -> anyhow::Result<()> {
         let postmaster = self.postmaster()?;
         signal(postmaster, what)?;
         let children = std::fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"))?;
@@ -253,7 +253,7 @@ impl Drop for PostgresServer {
         let Some(mut child) = self.child.take() else { return };
         if let Ok(postmaster) = self.postmaster() {
             // Suspended processes respond only to SIGKILL.
-            let _ = self.each(Signal::KILL);
+            let _ = self.signal_all(Signal::KILL);
             let _ = signal(postmaster, Signal::KILL);
         }
         let _ = child.kill();
@@ -273,9 +273,9 @@ fn bin_dir() -> Option<PathBuf> {
     found.reverse();
     let path = std::env::var_os("PATH").unwrap_or_default();
     found.extend(std::env::split_paths(&path).map(|dir| dir.to_path_buf()));
-    found.into_iter().find(|dir: &PathBuf| is_there(&dir.join("initdb")) && is_there(&dir.join("postgres")))
+    found.into_iter().find(|dir: &PathBuf| file_exists(&dir.join("initdb")) && file_exists(&dir.join("postgres")))
 }
 
-fn is_there(path: &Path) -> bool {
+fn file_exists(path: &Path) -> bool {
     path.is_file()
 }

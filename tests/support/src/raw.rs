@@ -60,7 +60,7 @@ impl RawConn {
     }
 
     /// Sends `piece` up to `times` times, stopping early if the peer responds or disconnects.
-    pub async fn pour(&mut self, piece: &[u8], times: usize) {
+    pub async fn send_repeated(&mut self, piece: &[u8], times: usize) {
         for _ in 0..times {
             let Self { reader, writer, ahead } = self;
             tokio::select! {
@@ -72,7 +72,7 @@ impl RawConn {
     }
 
     /// Sends `piece` at intervals of `every` until the peer responds or disconnects.
-    pub async fn drip(&mut self, piece: &[u8], every: Duration) -> Option<RawReply> {
+    pub async fn send_slowly(&mut self, piece: &[u8], every: Duration) -> Option<RawReply> {
         loop {
             match tokio::time::timeout(every, self.head()).await {
                 Ok(head) => {
@@ -114,13 +114,13 @@ impl RawConn {
     }
 
     /// Waits until `count` bytes have arrived or the peer closes the connection.
-    pub async fn bytes(&mut self, count: usize) {
-        while self.ahead.len() < count && self.more().await.is_some() {}
+    pub async fn wait_bytes(&mut self, count: usize) {
+        while self.ahead.len() < count && self.read_more().await.is_some() {}
     }
 
     /// Waits until the peer closes the connection, and returns the remaining bytes.
-    pub async fn closed(&mut self) -> Vec<u8> {
-        while self.more().await.is_some() {}
+    pub async fn read_until_closed(&mut self) -> Vec<u8> {
+        while self.read_more().await.is_some() {}
         std::mem::take(&mut self.ahead).to_vec()
     }
 
@@ -144,14 +144,14 @@ impl RawConn {
                 };
                 return Some((head, length));
             }
-            self.more().await?;
+            self.read_more().await?;
         }
     }
 
     async fn body(&mut self, length: Length) -> Option<Vec<u8>> {
         match length {
             Length::Bytes(bytes) => self.take(bytes).await,
-            Length::UntilClosed => Some(self.closed().await),
+            Length::UntilClosed => Some(self.read_until_closed().await),
             Length::Chunked => {
                 let mut body = Vec::new();
                 loop {
@@ -169,7 +169,7 @@ impl RawConn {
 
     async fn take(&mut self, bytes: usize) -> Option<Vec<u8>> {
         while self.ahead.len() < bytes {
-            self.more().await?;
+            self.read_more().await?;
         }
         Some(self.ahead.split_to(bytes).to_vec())
     }
@@ -181,11 +181,11 @@ impl RawConn {
                 self.ahead.advance(2);
                 return Some(String::from_utf8_lossy(&line).into_owned());
             }
-            self.more().await?;
+            self.read_more().await?;
         }
     }
 
-    async fn more(&mut self) -> Option<()> {
+    async fn read_more(&mut self) -> Option<()> {
         match self.reader.read_buf(&mut self.ahead).await {
             Ok(0) | Err(_) => None,
             Ok(_) => Some(()),

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 const PASSWORD: &str = "p/w#1";
 const MASTERS: usize = 3;
 /// The offset from a server's client port to its cluster bus port.
-const BUS: u16 = 10_000;
+const BUS_PORT_OFFSET: u16 = 10_000;
 
 /// A cluster of Redis servers.
 #[derive(Debug)]
@@ -29,7 +29,8 @@ impl RedisCluster {
         while cluster.ports.len() < 2 * MASTERS {
             let port = free_port()?;
             // The cluster bus port must also be valid and free.
-            let is_whole = port.checked_add(BUS).is_some_and(|bus| TcpListener::bind(("127.0.0.1", bus)).is_ok());
+            let is_whole =
+                port.checked_add(BUS_PORT_OFFSET).is_some_and(|bus| TcpListener::bind(("127.0.0.1", bus)).is_ok());
             if is_whole && !cluster.ports.contains(&port) {
                 cluster.ports.push(port);
             }
@@ -42,9 +43,9 @@ impl RedisCluster {
         let mut create = vec!["--cluster", "create"];
         create.extend(places.iter().map(String::as_str));
         create.extend(["--cluster-replicas", "1", "--cluster-yes"]);
-        cluster.ask(0, &create)?;
+        cluster.run_command(0, &create)?;
         let all = 0..cluster.ports.len();
-        wait_until("the Redis cluster", || all.clone().all(|at| cluster.is_whole(at)))?;
+        wait_until("the Redis cluster", || all.clone().all(|at| cluster.is_healthy(at)))?;
         Ok(cluster)
     }
 
@@ -55,7 +56,7 @@ impl RedisCluster {
     }
 
     /// Returns a connection URL that lists only one server, with no indication that it is part of a cluster.
-    pub fn url_of(&self, server: usize) -> String {
+    pub fn server_url(&self, server: usize) -> String {
         format!("redis://:{PASSWORD}@127.0.0.1:{}", self.ports[server])
     }
 
@@ -66,8 +67,8 @@ impl RedisCluster {
     pub fn masters(&self) -> anyhow::Result<Vec<(usize, u64)>> {
         let mut masters = Vec::new();
         for at in (0..self.ports.len()).filter(|at| self.children[*at].is_some()) {
-            if self.ask(at, &["role"])?.starts_with("master") {
-                masters.push((at, self.ask(at, &["dbsize"])?.trim().parse()?));
+            if self.run_command(at, &["role"])?.starts_with("master") {
+                masters.push((at, self.run_command(at, &["dbsize"])?.trim().parse()?));
             }
         }
         Ok(masters)
@@ -77,15 +78,15 @@ impl RedisCluster {
     ///
     /// # Errors
     /// Returns an error if the failover does not complete.
-    pub fn replace(&self, master: usize) -> anyhow::Result<()> {
-        let id = self.ask(master, &["cluster", "myid"])?;
+    pub fn fail_over(&self, master: usize) -> anyhow::Result<()> {
+        let id = self.run_command(master, &["cluster", "myid"])?;
         let of_it = |at: &usize| {
-            let nodes = self.ask(*at, &["cluster", "nodes"]).unwrap_or_default();
+            let nodes = self.run_command(*at, &["cluster", "nodes"]).unwrap_or_default();
             nodes.lines().any(|line| line.contains("myself,slave") && line.contains(id.trim()))
         };
         let replica = (0..self.ports.len()).find(of_it).context("the server has no replica")?;
-        self.ask(replica, &["cluster", "failover"])?;
-        let leads = |at: usize| self.ask(at, &["role"]).is_ok_and(|role| role.starts_with("master"));
+        self.run_command(replica, &["cluster", "failover"])?;
+        let leads = |at: usize| self.run_command(at, &["role"]).is_ok_and(|role| role.starts_with("master"));
         wait_until("the replica", || leads(replica) && !leads(master))
     }
 
@@ -117,11 +118,11 @@ impl RedisCluster {
         wait_until("Redis", || TcpStream::connect(("127.0.0.1", port)).is_ok())
     }
 
-    fn is_whole(&self, server: usize) -> bool {
-        self.ask(server, &["cluster", "info"]).is_ok_and(|about| about.contains("cluster_state:ok"))
+    fn is_healthy(&self, server: usize) -> bool {
+        self.run_command(server, &["cluster", "info"]).is_ok_and(|about| about.contains("cluster_state:ok"))
     }
 
-    fn ask(&self, server: usize, words: &[&str]) -> anyhow::Result<String> {
+    fn run_command(&self, server: usize, words: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new("redis-cli");
         command.args(["-a", PASSWORD, "--no-auth-warning", "-p", &self.ports[server].to_string()]).args(words);
         let output = command.output().context("redis-cli is not installed: run `make services`")?;

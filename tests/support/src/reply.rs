@@ -51,7 +51,7 @@ impl ChatReply {
     }
 
     /// Returns the time from sending the request to receiving the last byte.
-    pub fn took(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         Duration::from_micros(self.ended_us.saturating_sub(self.sent_us))
     }
 }

@@ -7,11 +7,11 @@ use std::process::Command;
 
 /// The data that one earlier build stored.
 #[derive(Debug)]
-pub struct Stored {
+pub struct StorageFixture {
     folder: PathBuf,
 }
 
-impl Stored {
+impl StorageFixture {
     /// Returns all fixtures, sorted by name.
     ///
     /// # Errors

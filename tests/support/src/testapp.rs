@@ -21,11 +21,11 @@ pub struct TestAppBuilder {
     lean: bool,
 }
 
-type Change = Box<dyn FnOnce(Pool) -> Pool>;
+type PoolSetup = Box<dyn FnOnce(Pool) -> Pool>;
 
 struct PoolChange {
     model: String,
-    change: Change,
+    change: PoolSetup,
 }
 
 impl std::fmt::Debug for PoolChange {
@@ -101,7 +101,7 @@ impl TestAppBuilder {
 
     /// Makes the upstream record only counters.
     #[must_use]
-    pub fn lean(mut self) -> Self {
+    pub fn counters_only(mut self) -> Self {
         self.lean = true;
         self
     }

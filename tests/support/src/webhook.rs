@@ -18,7 +18,7 @@ pub struct HookCall {
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct HookState {
     calls: Mutex<Vec<HookCall>>,
     answers: Mutex<VecDeque<u16>>,
     more: Notify,
@@ -27,7 +27,7 @@ struct Told {
 /// A running webhook receiver, which stops when the test ends.
 #[derive(Clone, Debug)]
 pub struct Hook {
-    told: Arc<Told>,
+    told: Arc<HookState>,
     url: String,
 }
 
@@ -37,7 +37,8 @@ impl Hook {
     /// # Errors
     /// Returns an error if no port is free.
     pub async fn start(answers: &[u16]) -> anyhow::Result<Self> {
-        let told = Arc::new(Told { answers: Mutex::new(answers.iter().copied().collect()), ..Told::default() });
+        let told =
+            Arc::new(HookState { answers: Mutex::new(answers.iter().copied().collect()), ..HookState::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}/hook/hidden-part-of-the-address", listener.local_addr()?);
         let hook = Self { told: told.clone(), url };
@@ -61,7 +62,7 @@ impl Hook {
     }
 
     /// Waits until at least `times` requests have arrived, and returns them.
-    pub async fn called(&self, times: usize) -> Vec<HookCall> {
+    pub async fn wait_calls(&self, times: usize) -> Vec<HookCall> {
         loop {
             let more = self.told.more.notified();
             let calls = self.calls();
@@ -73,7 +74,7 @@ impl Hook {
     }
 }
 
-impl Told {
+impl HookState {
     /// Handles one request and closes the connection.
     async fn serve(&self, mut stream: TcpStream) -> anyhow::Result<()> {
         let mut bytes = Vec::new();

@@ -3,14 +3,14 @@
 use serde_json::json;
 use std::time::Duration;
 use support::client::chat_body;
-use support::{Act, Call, GatewayClient, Reply, Rule, Script, Upstream, Usage};
+use support::{Call, GatewayClient, Reply, ReplyAction, Rule, Script, Upstream, Usage};
 
 fn client(upstream: &Upstream) -> GatewayClient {
     GatewayClient::new(&format!("http://{}", upstream.addr()), "key", "")
 }
 
 async fn only_call(upstream: &Upstream) -> Call {
-    upstream.ended(1).await;
+    upstream.wait_ended(1).await;
     let calls = upstream.calls();
     assert_eq!(calls.len(), 1);
     calls[0].clone()
@@ -70,9 +70,9 @@ async fn a_cut_stream_lacks_its_terminator_and_a_cut_body_is_short() {
     assert_eq!(stream.text(), "word word ");
     assert_eq!(only_call(&upstream).await.emitted_tokens, 2);
     assert!(client.chat(&chat_body("m", "hello", 9)).await.is_err());
-    upstream.set(Reply { act: Act::CutAfter { chunks: 1, reset: true }, ..Reply::default() });
+    upstream.set(Reply { act: ReplyAction::CutAfter { chunks: 1, reset: true }, ..Reply::default() });
     assert!(client.chat_stream(&chat_body("m", "hello", 9)).await.unwrap().broken.is_some());
-    assert_eq!(upstream.ended(3).await.closed_early, 0);
+    assert_eq!(upstream.wait_ended(3).await.closed_early, 0);
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn a_hang_ends_on_client_disconnect_and_is_recorded() {
     upstream.set(Reply::hang());
     let client = client(&upstream);
     let waiting = tokio::spawn(async move { client.chat(&chat_body("m", "hello", 9)).await });
-    assert_eq!(upstream.arrived(1).await.in_flight, 1);
+    assert_eq!(upstream.wait_arrived(1).await.in_flight, 1);
     waiting.abort();
     let call = only_call(&upstream).await;
     assert!(call.closed_early_at.is_some() && call.status == 0);
@@ -90,7 +90,7 @@ async fn a_hang_ends_on_client_disconnect_and_is_recorded() {
 #[tokio::test]
 async fn a_mid_stream_client_disconnect_is_detected() {
     let upstream = Upstream::start().await;
-    upstream.set(Reply { act: Act::HangAfter { chunks: 3 }, ..Reply::default() });
+    upstream.set(Reply { act: ReplyAction::HangAfter { chunks: 3 }, ..Reply::default() });
     let client = client(&upstream);
     let mut stream = client.open_stream(&chat_body("m", "hello", 9), &[]).await.unwrap();
     for _ in 0..4 {
@@ -130,15 +130,15 @@ async fn held_replies_wait_for_their_release_in_order() {
         let client = client.clone();
         let body = chat_body("m", &format!("n{i}"), 1);
         waiting.push(tokio::spawn(async move { client.chat(&body).await.unwrap().ended_us }));
-        upstream.arrived(i + 1).await;
+        upstream.wait_arrived(i + 1).await;
     }
     assert_eq!(client.chat(&chat_body("free", "x", 1)).await.unwrap().status, 200);
     assert_eq!(upstream.stats().in_flight, 3);
     upstream.release(1);
-    upstream.in_flight(2).await;
+    upstream.wait_in_flight(2).await;
     assert!(upstream.calls()[0].ended_us.is_some() && upstream.calls()[1].ended_us.is_none());
     upstream.open();
-    let stats = upstream.ended(4).await;
+    let stats = upstream.wait_ended(4).await;
     assert_eq!(
         (stats.peak_in_flight, stats.models["m"].peak_in_flight, stats.models["free"].peak_in_flight),
         (4, 3, 1)
@@ -153,7 +153,7 @@ async fn errors_garbage_and_odd_streams_come_as_scripted() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     let body = chat_body("m", "hello", 5);
-    upstream.set(Script::from(Reply::default()).first(1, Reply::too_many(7)).first(1, Reply::status(503)));
+    upstream.set(Script::from(Reply::default()).first(1, Reply::rate_limited(7)).first(1, Reply::status(503)));
     let reply = client.chat(&body).await.unwrap();
     assert_eq!(
         (reply.status, reply.header("retry-after"), reply.error_code().as_str()),
@@ -161,7 +161,7 @@ async fn errors_garbage_and_odd_streams_come_as_scripted() {
     );
     assert_eq!(client.chat(&body).await.unwrap().status, 503);
     assert_eq!(client.chat(&body).await.unwrap().status, 200);
-    for (broken, reply) in [(true, Reply::garbage()), (true, Reply { act: Act::Close, ..Reply::default() })] {
+    for (broken, reply) in [(true, Reply::garbage()), (true, Reply { act: ReplyAction::Close, ..Reply::default() })] {
         upstream.set(reply);
         assert_eq!(client.chat(&body).await.is_err(), broken);
     }
@@ -173,7 +173,7 @@ async fn errors_garbage_and_odd_streams_come_as_scripted() {
     assert!(!stream.is_done() && stream.broken.is_none());
     upstream.set(Reply::giant_line(3_000_000));
     assert_eq!(client.chat_stream(&body).await.unwrap().text().len(), 3_000_000);
-    upstream.set(Reply { act: Act::ErrorAfter { chunks: 1 }, ..Reply::default() });
+    upstream.set(Reply { act: ReplyAction::ErrorAfter { chunks: 1 }, ..Reply::default() });
     assert!(client.chat_stream(&body).await.unwrap().error().is_some());
 }
 
@@ -183,7 +183,7 @@ async fn scripted_delays_are_applied() {
     let client = client(&upstream);
     let body = chat_body("m", "hello", 20);
     upstream.set(Reply::default().head_delay(Duration::from_millis(40)));
-    assert!(client.chat(&body).await.unwrap().took() >= Duration::from_millis(40));
+    assert!(client.chat(&body).await.unwrap().elapsed() >= Duration::from_millis(40));
     upstream.set(Reply::default().spread(Duration::from_millis(60), 5));
     let stream = client.chat_stream(&body).await.unwrap();
     assert!(stream.ended_us - stream.head_us >= 55_000);
@@ -194,7 +194,7 @@ async fn scripted_delays_are_applied() {
 async fn the_control_routes_behave_like_the_handle() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
-    let rule = Rule { header: Some(("x-kind".to_owned(), "bad".to_owned())), ..Rule::every(Reply::status(500)) };
+    let rule = Rule { header: Some(("x-kind".to_owned(), "bad".to_owned())), ..Rule::match_all(Reply::status(500)) };
     let script = Script::from(Reply::tokens(2)).rule(rule).on_body("slow", Reply::default().held());
     let put = client.request(reqwest::Method::PUT, "/_control/script").json(&script);
     assert_eq!(client.send(put).await.unwrap().status, 204);
@@ -205,7 +205,7 @@ async fn the_control_routes_behave_like_the_handle() {
         let client = client.clone();
         async move { client.chat(&chat_body("m", "slow", 5)).await.unwrap().status }
     });
-    upstream.arrived(3).await;
+    upstream.wait_arrived(3).await;
     let release = client.request(reqwest::Method::POST, "/_control/release/main/1");
     assert_eq!(client.send(release).await.unwrap().status, 204);
     assert_eq!(slow.await.unwrap(), 200);

@@ -4,14 +4,14 @@
 
 use crate::pipeline::ReadRequest;
 use dialects::Wire;
-use dialects::chat::Head;
+use dialects::chat::RequestParams;
 use http::HeaderMap;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-use store::cache_settings::CacheTerms;
+use store::cache_settings::TenantCacheSettings;
 
 /// Prefixes of headers that reach the provider but never change its response.
-const WITHOUT_EFFECT: [&str; 7] = [
+const IGNORED_HEADER_PREFIXES: [&str; 7] = [
     "traceparent",
     "tracestate",
     "user-agent",
@@ -47,7 +47,12 @@ struct KeyFields<'a> {
 }
 
 /// Returns a hasher that contains every part of the key except the request body, which the caller appends.
-pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u64, has_key_rules: bool) -> Sha256 {
+pub(super) fn hasher(
+    read: &ReadRequest,
+    terms: &TenantCacheSettings,
+    firewall_version: u64,
+    has_key_rules: bool,
+) -> Sha256 {
     let ReadRequest {
         caller,
         headers,
@@ -78,8 +83,9 @@ pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u
         cache: _,
     } = read;
     // Gemini has the model and the stream flag in the path. The other fields always come from the body.
-    let Head { model, stream, wants_usage: _, output_max: _, choices: _, thinking: _, service: _ } = &asked.head;
-    let CacheTerms { scope, begun_at, ttl_s: _, price_percent: _, models: _ } = terms;
+    let RequestParams { model, stream, wants_usage: _, output_max: _, choices: _, thinking: _, service: _ } =
+        &asked.head;
+    let TenantCacheSettings { scope, begun_at, ttl_s: _, price_percent: _, models: _ } = terms;
     let fields = KeyFields {
         gateway_version: env!("CARGO_PKG_VERSION"),
         cache_owner: scope.id,
@@ -107,7 +113,7 @@ pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u
 /// Returns the headers that can change a response, sorted by name. Values of one header keep their order.
 fn effective_headers(headers: &HeaderMap) -> Vec<(&str, &[u8])> {
     let mut effective: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-    effective.retain(|(name, _)| !WITHOUT_EFFECT.iter().any(|prefix| name.starts_with(prefix)));
+    effective.retain(|(name, _)| !IGNORED_HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
     effective.sort_by_key(|(name, _)| *name);
     effective
 }

@@ -1,7 +1,7 @@
 //! Parses a client's realtime event within the input limits and the memory budget. An event that cannot be parsed is rejected, never forwarded.
 
 use dialects::shape::{Input, Shape};
-use engine::body::{BodyMemory, HeldMemory};
+use engine::body::{BodyMemory, MemoryReservation};
 use engine::error::Error;
 use serde::Deserialize;
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(super) enum ClientEvent {
     Audio {
         text: String,
         letters: u64,
-        reserved: Option<HeldMemory>,
+        reserved: Option<MemoryReservation>,
     },
     Other(ParsedEvent),
 }
@@ -31,16 +31,16 @@ pub(super) enum ClientEvent {
 pub(super) struct ParsedEvent {
     pub(super) text: String,
     pub(super) tree: Value,
-    pub(super) reserved: Option<HeldMemory>,
+    pub(super) reserved: Option<MemoryReservation>,
 }
 
 /// The error for an event, and the event's ID if it could be read.
-pub(super) struct Rejection {
+pub(super) struct EventRejection {
     pub(super) error: Box<Error>,
     pub(super) event_id: Value,
 }
 
-impl Rejection {
+impl EventRejection {
     pub(super) fn new(error: Error, event_id: Value) -> Self {
         Self { error: Box::new(error), event_id }
     }
@@ -57,16 +57,16 @@ struct Head<'a> {
 }
 
 /// Returns the length of a JSON string's content.
-pub(super) fn letters(sound: Option<&RawValue>) -> u64 {
+pub(super) fn string_length(sound: Option<&RawValue>) -> u64 {
     sound.map_or(0, |sound| sound.get().len().saturating_sub(2) as u64)
 }
 
 impl ClientEvent {
-    pub(super) fn read(event: &[u8], memory: &BodyMemory, key: [u8; 16]) -> Result<Self, Rejection> {
+    pub(super) fn read(event: &[u8], memory: &BodyMemory, key: [u8; 16]) -> Result<Self, EventRejection> {
         let text = str::from_utf8(event).ok().filter(|text| text.trim_start().starts_with('{'));
         let Some((text, head)) = text.and_then(|text| Some((text, serde_json::from_str::<Head<'_>>(text).ok()?)))
         else {
-            return Err(Rejection::new(
+            return Err(EventRejection::new(
                 Error::invalid("type", "Each event must be a JSON object with exactly one `type` field."),
                 Value::Null,
             ));
@@ -74,16 +74,16 @@ impl ClientEvent {
         let event_id = head.event_id.map_or("null", RawValue::get);
         if event_id.len() > EVENT_ID_BYTES_MAX {
             let message = format!("`event_id` is longer than {EVENT_ID_BYTES_MAX} bytes. Use a shorter ID.");
-            return Err(Rejection::new(Error::invalid("event_id", message), Value::Null));
+            return Err(EventRejection::new(Error::invalid("event_id", message), Value::Null));
         }
         Self::parse(text, &head, memory, key)
-            .map_err(|error| Rejection::new(error, serde_json::from_str(event_id).unwrap_or_default()))
+            .map_err(|error| EventRejection::new(error, serde_json::from_str(event_id).unwrap_or_default()))
     }
 
     fn parse(text: &str, head: &Head<'_>, memory: &BodyMemory, key: [u8; 16]) -> Result<Self, Error> {
         if head.r#type == "input_audio_buffer.append" {
             let reserved = memory.reserve(key, text.len())?;
-            return Ok(Self::Audio { text: text.to_owned(), letters: letters(head.audio), reserved });
+            return Ok(Self::Audio { text: text.to_owned(), letters: string_length(head.audio), reserved });
         }
         let shape = Shape::measure(Input::RealtimeEvent, text.as_bytes())?;
         // Ordinary events are not counted, so that a client can still cancel a response when its key has no memory left.

@@ -1,25 +1,27 @@
 //! Handles each event of a realtime session. Most events are forwarded unchanged.
 
-use super::client_event::{ClientEvent, ParsedEvent, Rejection, letters};
+use super::client_event::{ClientEvent, EventRejection, ParsedEvent, string_length};
 use super::policy::named_models;
-use super::running_response::Running;
-use super::settings::OWN_UPDATE;
-use super::{Conversation, End};
-use crate::cost_estimate::SPOKEN_OUTPUT_MAX;
+use super::running_response::RunningResponse;
+use super::settings::GATEWAY_UPDATE_ID;
+use super::{CloseReason, Conversation};
+use crate::cost_estimate::VOICE_OUTPUT_MAX;
 use crate::origin::Origin;
-use crate::relay::{HeldCall, Line};
+use crate::relay::{HeldCall, RealtimeRoute};
 use crate::request_rules;
-use crate::settlement::Ending;
+use crate::settlement::CallEnding;
 use ::firewall::rules::Mode;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::chat::Usage;
-use dialects::endpoints::{Attached, Kind, REALTIME, REALTIME_TRANSCRIPTION, Told, with_encoded, without_encoded};
+use dialects::endpoints::{
+    Attachments, EndpointKind, REALTIME, REALTIME_TRANSCRIPTION, ReportedUsage, restore_base64, strip_base64,
+};
 use dialects::tokens::Meter;
 use dialects::{Family, Route, Wire, shape};
-use engine::body::HeldMemory;
+use engine::body::MemoryReservation;
 use engine::error::Error;
-use engine::off_reactor::{off_reactor, words_off_reactor};
+use engine::off_reactor::{analyze_off_reactor, off_reactor};
 use engine::request_context::RequestContext;
 use engine::screening::Findings;
 use http::{HeaderValue, Response};
@@ -31,7 +33,7 @@ use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
 
 /// The duration of one input audio token. Source: OpenAI, "Managing costs" of the Realtime API.
-const HEARD_MS_PER_TOKEN: u64 = 100;
+const INPUT_MS_PER_TOKEN: u64 = 100;
 
 /// The fields that are read from every provider event. Most of the data is audio, which is not copied.
 #[derive(Deserialize)]
@@ -48,14 +50,14 @@ struct Head<'a> {
 }
 
 impl Conversation {
-    pub(super) async fn of_client(&mut self, event: Bytes) -> Result<(), End> {
+    pub(super) async fn on_client_event(&mut self, event: Bytes) -> Result<(), CloseReason> {
         let memory = self.asker.app.bodies.memory.clone();
         let key = self.client.key_id;
         let read = off_reactor(&event, {
             let event = event.clone();
             move |_| ClientEvent::read(&event, &memory, key)
         });
-        let read = read.await.unwrap_or_else(|error| Err(Rejection::new(error, Value::Null)));
+        let read = read.await.unwrap_or_else(|error| Err(EventRejection::new(error, Value::Null)));
         let forwarded = match read {
             Ok(ClientEvent::Audio { text, letters, reserved }) => {
                 self.buffered += letters;
@@ -63,20 +65,23 @@ impl Conversation {
             }
             Ok(ClientEvent::Other(event)) => {
                 let event_id = event.tree["event_id"].clone();
-                self.for_provider(event).await.map_err(|error| Rejection::new(error, event_id))
+                self.prepare_for_provider(event).await.map_err(|error| EventRejection::new(error, event_id))
             }
             Err(rejection) => Err(rejection),
         };
         match forwarded {
-            Ok(Some((text, _reserved))) => return self.tell_provider(text).await,
+            Ok(Some((text, _reserved))) => return self.send_to_provider(text).await,
             Ok(None) => {}
-            Err(rejection) => self.refuse(&rejection.error, &rejection.event_id).await,
+            Err(rejection) => self.reject(&rejection.error, &rejection.event_id).await,
         }
         Ok(())
     }
 
     /// Returns the event that the provider receives, or `None` if the event first waits for admission.
-    async fn for_provider(&mut self, event: ParsedEvent) -> Result<Option<(String, Option<HeldMemory>)>, Error> {
+    async fn prepare_for_provider(
+        &mut self,
+        event: ParsedEvent,
+    ) -> Result<Option<(String, Option<MemoryReservation>)>, Error> {
         let ParsedEvent { text, mut tree, reserved } = event;
         let is_update = tree["type"] == "session.update";
         // The session's own model is replaced with its upstream name below.
@@ -85,19 +90,19 @@ impl Conversation {
         }
         let named = named_models(&tree);
         self.check_named_models(&named).await?;
-        let without_sound = without_encoded(&text);
-        let sound_tokens = self.settings.heard_ms((text.len() - without_sound.len()) as u64) / HEARD_MS_PER_TOKEN;
+        let without_sound = strip_base64(&text);
+        let sound_tokens = self.settings.input_audio_ms((text.len() - without_sound.len()) as u64) / INPUT_MS_PER_TOKEN;
         if tree["type"] == "response.create" {
             self.new_tokens += sound_tokens;
-            self.ask_for_answer(tree, reserved);
+            self.request_response(tree, reserved);
             return Ok(None);
         }
-        if let Some(screened) = self.screened(&without_sound, &named).await? {
-            tree = serde_json::from_str(&with_encoded(&screened, &text)).map_err(|_| Error::NotScreened)?;
+        if let Some(screened) = self.screen_event(&without_sound, &named).await? {
+            tree = serde_json::from_str(&restore_base64(&screened, &text)).map_err(|_| Error::NotScreened)?;
         }
         let mut meter = Meter::new(self.line.found.pool.tokenizer);
-        let text_tokens = words_off_reactor(&without_sound.into(), move |event| {
-            dialects::json::texts(&String::from_utf8_lossy(event), &mut |piece| meter.add(piece));
+        let text_tokens = analyze_off_reactor(&without_sound.into(), move |event| {
+            dialects::json::visit_texts(&String::from_utf8_lossy(event), &mut |piece| meter.add(piece));
             meter.tokens()
         })
         .await?;
@@ -106,26 +111,27 @@ impl Conversation {
             Some("input_audio_buffer.clear") => self.buffered = 0,
             // The client may request a response before the provider has confirmed this commit.
             Some("input_audio_buffer.commit") => {
-                self.new_tokens += self.settings.heard_ms(self.buffered) / HEARD_MS_PER_TOKEN;
+                self.new_tokens += self.settings.input_audio_ms(self.buffered) / INPUT_MS_PER_TOKEN;
             }
             _ => {}
         }
         if let Some(session) = tree.get_mut("session").filter(|_| is_update) {
-            self.settings.for_provider(session, &self.line.target.model_named(&self.line.found.model));
+            self.settings.rewrite_for_provider(session, &self.line.target.upstream_model(&self.line.found.model));
         }
         Ok(Some((tree.to_string(), reserved)))
     }
 
     /// Applies the firewall to an event. Returns the new event if the firewall changed it.
-    async fn screened(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
+    async fn screen_event(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
         let (caller, screen) = self.current_policy(named).await?;
         let app = &self.asker.app;
-        let route = Route::of_kind(&REALTIME);
+        let route = Route::from_kind(&REALTIME);
         let body = Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.line.model)));
-        let asked = Arc::new(Wire::head(&route, &body)?);
+        let asked = Arc::new(Wire::parse_outline(&route, &body)?);
         let mut context = RequestContext::new(self.asker.arrival(), Family::Openai);
         let of = (&caller, self.line.found.pool.tokenizer, screen);
-        let (asked, changed, _) = request_rules::screened(app, &route, of, asked, body.clone(), &mut context).await?;
+        let (asked, changed, _) =
+            request_rules::screen_request(app, &route, of, asked, body.clone(), &mut context).await?;
         Ok(asked.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
     }
 
@@ -133,39 +139,39 @@ impl Conversation {
     /// started, which cannot wait long for capacity.
     fn request(
         &self,
-        kind: &'static Kind,
+        kind: &'static EndpointKind,
         body: &Value,
-        attached: Attached,
+        attached: Attachments,
         waits: bool,
     ) -> impl Future<Output = Response<Body>> + use<> {
         let mut request = self.asker.request(body.to_string().into());
-        request.extensions_mut().insert(Origin::Realtime(Arc::new(Line { attached, ..self.line.clone() })));
+        request.extensions_mut().insert(Origin::Realtime(Arc::new(RealtimeRoute { attached, ..self.line.clone() })));
         if !waits {
             request.headers_mut().insert("x-tokligence-timeout-ms", HeaderValue::from_static("1000"));
         }
-        self.asker.ask(Route::of_kind(kind), request)
+        self.asker.run_pipeline(Route::from_kind(kind), request)
     }
 
-    fn answer_request(&self, response: &Value, waits: bool) -> impl Future<Output = Response<Body>> + use<> {
+    fn admit_response(&self, response: &Value, waits: bool) -> impl Future<Output = Response<Body>> + use<> {
         let named = ["max_output_tokens", "max_response_output_tokens"].iter().find_map(|name| response.get(name));
         let cap = named.map_or(self.settings.cap(), Value::as_u64);
         let body = json!({ "model": self.line.model, "max_output_tokens": cap, "response": response });
         self.request(
             &REALTIME,
             &body,
-            Attached { tokens: self.known_tokens + self.new_tokens, ..Attached::default() },
+            Attachments { tokens: self.known_tokens + self.new_tokens, ..Attachments::default() },
             waits,
         )
     }
 
-    fn ask_for_answer(&mut self, mut event: Value, reserved: Option<HeldMemory>) {
+    fn request_response(&mut self, mut event: Value, reserved: Option<MemoryReservation>) {
         if !event["event_id"].is_string() {
             event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
         }
         if !event["response"].is_object() {
             event["response"] = json!({});
         }
-        let reply = self.answer_request(&event["response"], true);
+        let reply = self.admit_response(&event["response"], true);
         self.admitting.push_back(Box::pin(async move {
             let _reserved = reserved;
             (event, reply.await)
@@ -173,40 +179,42 @@ impl Conversation {
     }
 
     /// Requests an admitted response from the provider, with the output cap that was reserved for it.
-    pub(super) async fn admitted(&mut self, mut event: Value, mut reply: Response<Body>) -> Result<(), End> {
+    pub(super) async fn on_admitted(&mut self, mut event: Value, mut reply: Response<Body>) -> Result<(), CloseReason> {
         let Some(held) = HeldCall::take(&mut reply) else {
-            self.is_spent |= self.pass_refusal(reply, &event["event_id"]).await;
+            self.is_spent |= self.forward_rejection(reply, &event["event_id"]).await;
             return Ok(());
         };
         let Ok(mut screened) = serde_json::from_slice::<Value>(&held.on.body) else {
-            Running::new(held).refused();
-            self.refuse(&Error::NotScreened, &event["event_id"]).await;
+            RunningResponse::new(held).end_rejected();
+            self.reject(&Error::NotScreened, &event["event_id"]).await;
             return Ok(());
         };
         event["response"] = screened["response"].take();
         if let Some(cap) =
             held.on.cap.filter(|cap| screened["max_output_tokens"] != *cap && event["response"].is_object())
         {
-            event["response"]["max_output_tokens"] = cap.min(SPOKEN_OUTPUT_MAX).into();
+            event["response"]["max_output_tokens"] = cap.min(VOICE_OUTPUT_MAX).into();
         }
-        self.asked.push_back((event["event_id"].clone(), Running::new(held)));
-        self.tell_provider(event.to_string()).await
+        self.asked.push_back((event["event_id"].clone(), RunningResponse::new(held)));
+        self.send_to_provider(event.to_string()).await
     }
 
-    pub(super) async fn of_provider(&mut self, message: Option<Message>) -> Result<(), End> {
+    pub(super) async fn on_provider_event(&mut self, message: Option<Message>) -> Result<(), CloseReason> {
         let text = match message {
             Some(Message::Text(text)) => text,
-            Some(Message::Close(_)) | None => return Err(End::ProviderLeft),
+            Some(Message::Close(_)) | None => return Err(CloseReason::ProviderLeft),
             Some(_) => return Ok(()),
         };
         if !shape::is_acceptable_response(text.as_bytes()) {
             return self.end_with(&Error::UpstreamBroken("has too many JSON values")).await;
         }
-        let Ok(head) = serde_json::from_str::<Head<'_>>(&text) else { return self.tell_client(text.to_string()).await };
+        let Ok(head) = serde_json::from_str::<Head<'_>>(&text) else {
+            return self.send_to_client(text.to_string()).await;
+        };
         let item = head.item_id.clone().unwrap_or_default();
         match head.r#type.as_str() {
             "session.created" | "session.updated" | "error" => {
-                self.of_session(&head.r#type, &text).await?;
+                self.on_session_event(&head.r#type, &text).await?;
                 // The session may now have another transcription model.
                 return match self.refresh_policy().await {
                     Err(error) if !self.is_ending => self.end_with(&error).await,
@@ -218,18 +226,18 @@ impl Conversation {
                 self.speech_ms = Some(head.audio_end_ms.unwrap_or(0).saturating_sub(self.speech_began_ms));
             }
             "input_audio_buffer.committed" if !self.is_ending => {
-                self.tell_client(text.to_string()).await?;
-                return self.committed(item).await;
+                self.send_to_client(text.to_string()).await?;
+                return self.on_audio_committed(item).await;
             }
-            name if name.starts_with("conversation.item.") => return self.of_item(name, &item, &text).await,
-            name if name.starts_with("response.") => return self.of_answer(&head, &text).await,
+            name if name.starts_with("conversation.item.") => return self.on_item_event(name, &item, &text).await,
+            name if name.starts_with("response.") => return self.on_response_event(&head, &text).await,
             _ => {}
         }
-        self.tell_client(text.to_string()).await
+        self.send_to_client(text.to_string()).await
     }
 
     /// Screens an event about a conversation item, and settles the item's transcription if the event ends it.
-    async fn of_item(&mut self, event_type: &str, item: &str, text: &str) -> Result<(), End> {
+    async fn on_item_event(&mut self, event_type: &str, item: &str, text: &str) -> Result<(), CloseReason> {
         let mut findings = Findings::default();
         let screened = match self.is_ending {
             true => Ok(Vec::new()),
@@ -237,22 +245,22 @@ impl Conversation {
         };
         let counts = &self.asker.app.firewall_counts;
         if let Some((rule, ..)) = findings.iter().find(|(_, mode, _)| screened.is_err() && *mode == Mode::Enforce) {
-            counts.refused(rule, self.transcripts.team);
+            counts.record_block(rule, self.transcripts.team);
         }
         match self.transcribing.get_mut(item).and_then(|held| held.call.findings()) {
             Some(of_call) => of_call.answer.extend(findings),
-            None => counts.note(&findings),
+            None => counts.record(&findings),
         }
         match event_type {
             "conversation.item.input_audio_transcription.completed" => {
                 if let Some(HeldCall { call, .. }) = self.transcribing.remove(item) {
-                    let usage = call.told(&Told::of(&REALTIME_TRANSCRIPTION, text.as_bytes()));
-                    call.end(Ending::Answered { http_status: 200, usage });
+                    let usage = call.endpoint_usage(&ReportedUsage::parse(&REALTIME_TRANSCRIPTION, text.as_bytes()));
+                    call.end(CallEnding::Answered { http_status: 200, usage });
                 }
             }
             "conversation.item.input_audio_transcription.failed" => {
                 if let Some(HeldCall { call, .. }) = self.transcribing.remove(item) {
-                    call.end(Ending::Answered { http_status: 400, usage: Usage::default() });
+                    call.end(CallEnding::Answered { http_status: 400, usage: Usage::default() });
                 }
             }
             _ => {}
@@ -260,7 +268,7 @@ impl Conversation {
         match screened {
             Ok(events) => {
                 for event in events {
-                    self.tell_client(event).await?;
+                    self.send_to_client(event).await?;
                 }
                 Ok(())
             }
@@ -268,89 +276,89 @@ impl Conversation {
         }
     }
 
-    async fn of_session(&mut self, event_type: &str, text: &str) -> Result<(), End> {
-        let Some(mut event) = shape::tree(text).filter(Value::is_object) else {
+    async fn on_session_event(&mut self, event_type: &str, text: &str) -> Result<(), CloseReason> {
+        let Some(mut event) = shape::parse_tree(text).filter(Value::is_object) else {
             return match event_type {
-                "error" => self.tell_client(text.to_owned()).await,
+                "error" => self.send_to_client(text.to_owned()).await,
                 // The session's settings decide what it costs, so it cannot continue without them.
                 _ => self.end_with(&Error::UpstreamBroken("has session settings that cannot be parsed")).await,
             };
         };
         if event["type"] == "error" {
             let about = &event["error"]["event_id"];
-            if about == OWN_UPDATE {
+            if about == GATEWAY_UPDATE_ID {
                 self.awaits_update = false;
                 return Ok(());
             }
             let refused = self.asked.iter().position(|(id, _)| id == about).and_then(|at| self.asked.remove(at));
-            refused.into_iter().for_each(|(_, answer)| answer.refused());
+            refused.into_iter().for_each(|(_, answer)| answer.end_rejected());
         } else if !std::mem::replace(&mut self.has_begun, true) {
-            if let Some(update) = self.settings.begin(&event["session"]) {
+            if let Some(update) = self.settings.initialize(&event["session"]) {
                 self.awaits_update = true;
-                self.tell_provider(update.to_string()).await?;
+                self.send_to_provider(update.to_string()).await?;
             }
         } else {
-            self.settings.for_client(&mut event["session"]);
+            self.settings.rewrite_for_client(&mut event["session"]);
             if std::mem::take(&mut self.awaits_update) {
                 return Ok(());
             }
         }
-        self.tell_client(event.to_string()).await
+        self.send_to_client(event.to_string()).await
     }
 
     /// Handles an audio buffer that was committed as an item. Admits its transcription, and requests a response if the
     /// speaker's silence ended the turn.
-    async fn committed(&mut self, item: String) -> Result<(), End> {
+    async fn on_audio_committed(&mut self, item: String) -> Result<(), CloseReason> {
         let speech_ms = self.speech_ms.take();
         let buffered = std::mem::take(&mut self.buffered);
-        let milliseconds = speech_ms.unwrap_or_else(|| self.settings.heard_ms(buffered));
-        self.new_tokens += speech_ms.unwrap_or(0).div_ceil(HEARD_MS_PER_TOKEN);
-        if let Some(model) = self.settings.transcribed_by() {
-            let attached = Attached { milliseconds, is_guessed: true, ..Attached::default() };
+        let milliseconds = speech_ms.unwrap_or_else(|| self.settings.input_audio_ms(buffered));
+        self.new_tokens += speech_ms.unwrap_or(0).div_ceil(INPUT_MS_PER_TOKEN);
+        if let Some(model) = self.settings.transcription_model() {
+            let attached = Attachments { milliseconds, is_guessed: true, ..Attachments::default() };
             let mut reply = self.request(&REALTIME_TRANSCRIPTION, &json!({ "model": model }), attached, false).await;
             let Some(held) = HeldCall::take(&mut reply) else {
                 // End the session, or the provider would keep transcribing without being counted.
-                self.pass_refusal(reply, &Value::Null).await;
-                return Err(End::Refused);
+                self.forward_rejection(reply, &Value::Null).await;
+                return Err(CloseReason::Refused);
             };
             self.transcribing.insert(item, held);
         }
-        if speech_ms.is_some() && self.settings.asks_for_answers() {
-            self.ask_for_answer(json!({ "type": "response.create" }), None);
+        if speech_ms.is_some() && self.settings.should_auto_respond() {
+            self.request_response(json!({ "type": "response.create" }), None);
         }
         Ok(())
     }
 
-    async fn of_answer(&mut self, head: &Head<'_>, text: &str) -> Result<(), End> {
+    async fn on_response_event(&mut self, head: &Head<'_>, text: &str) -> Result<(), CloseReason> {
         let response = head.response.map(RawValue::get);
         let id = head.response_id.clone().or_else(|| dialects::responses::items::id(response?)).unwrap_or_default();
         if head.r#type == "response.created" {
-            self.created(&id).await?;
+            self.on_response_created(&id).await?;
         }
-        let Some(answer) = self.running.get_mut(&id) else { return self.tell_client(text.to_owned()).await };
+        let Some(answer) = self.running.get_mut(&id) else { return self.send_to_client(text.to_owned()).await };
         let events = if matches!(head.r#type.as_str(), "response.output_audio.delta" | "response.audio.delta") {
-            answer.spoke(self.settings.spoken_ms(letters(head.delta)));
+            answer.record_audio(self.settings.output_audio_ms(string_length(head.delta)));
             Ok(vec![text.to_owned()])
         } else {
             head.delta
                 .map(RawValue::get)
                 .into_iter()
                 .filter(|delta| delta.starts_with('"'))
-                .for_each(|delta| answer.wrote(delta));
-            if self.is_ending { Ok(Vec::new()) } else { answer.screened(text) }
+                .for_each(|delta| answer.record_text(delta));
+            if self.is_ending { Ok(Vec::new()) } else { answer.screen_event(text) }
         };
         if head.r#type == "response.done" {
-            let tokens = self.running.remove(&id).map_or(0, |answer| answer.done(response.unwrap_or_default()));
+            let tokens = self.running.remove(&id).map_or(0, |answer| answer.complete(response.unwrap_or_default()));
             if tokens > self.known_tokens {
                 (self.known_tokens, self.new_tokens) = (tokens, 0);
             }
-        } else if answer.passes_its_cap() {
+        } else if answer.check_cap_exceeded() {
             self.cancel(&id).await?;
         }
         match events {
             Ok(events) => {
                 for event in events {
-                    self.tell_client(event).await?;
+                    self.send_to_client(event).await?;
                 }
                 Ok(())
             }
@@ -360,20 +368,20 @@ impl Conversation {
 
     /// Handles the start of a response. A response that the provider started on its own, e.g. after a long silence, is
     /// admitted now.
-    async fn created(&mut self, id: &str) -> Result<(), End> {
+    async fn on_response_created(&mut self, id: &str) -> Result<(), CloseReason> {
         let mut answer = match self.asked.pop_front() {
             Some((_, answer)) => answer,
             None => {
-                let mut reply = self.answer_request(&json!({}), false).await;
+                let mut reply = self.admit_response(&json!({}), false).await;
                 let Some(held) = HeldCall::take(&mut reply) else {
                     self.cancel(id).await?;
-                    self.pass_refusal(reply, &Value::Null).await;
-                    return Err(End::Refused);
+                    self.forward_rejection(reply, &Value::Null).await;
+                    return Err(CloseReason::Refused);
                 };
-                Running::new(held)
+                RunningResponse::new(held)
             }
         };
-        answer.begins(id);
+        answer.mark_started(id);
         self.running.insert(id.to_owned(), answer);
         if self.is_ending { self.cancel(id).await } else { Ok(()) }
     }

@@ -6,17 +6,17 @@ use crate::model_policy::{self, ModelNames};
 use crate::request_rules;
 use dialects::model_fields::is_model_key;
 use engine::error::Error;
-use engine::screening::Screen;
+use engine::screening::RequestScreen;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::identity::{Caller, RouteGroup};
 
 /// Fields whose contents the client defines, so that a `model` inside them selects no model.
-const FREE_FORM: [&str; 4] = ["tools", "metadata", "tracing", "variables"];
+const FREE_FORM_FIELDS: [&str; 4] = ["tools", "metadata", "tracing", "variables"];
 
 /// The most models that one event may name.
-const NAMED_MAX: usize = 4;
+const EVENT_MODELS_MAX: usize = 4;
 
 impl Conversation {
     /// Checks that the session's caller may use its model, its target, its transcription model and the models in `named`. Returns the
@@ -24,18 +24,19 @@ impl Conversation {
     pub(super) async fn current_policy(
         &mut self,
         named: &BTreeSet<&str>,
-    ) -> Result<(Arc<Caller>, Option<Screen>), Error> {
-        if named.len() > NAMED_MAX {
-            let message = format!("The event names {} models, but at most {NAMED_MAX} are allowed.", named.len());
+    ) -> Result<(Arc<Caller>, Option<RequestScreen>), Error> {
+        if named.len() > EVENT_MODELS_MAX {
+            let message =
+                format!("The event names {} models, but at most {EVENT_MODELS_MAX} are allowed.", named.len());
             return Err(Error::invalid("model", message));
         }
-        let caller = self.asker.caller(RouteGroup::Audio).await?;
+        let caller = self.asker.authenticate(RouteGroup::Audio).await?;
         let Self { asker, line, settings, .. } = &*self;
         let app = &asker.app;
-        let requested = model_policy::check_line(app, &caller, line)?;
+        let requested = model_policy::check_realtime_route(app, &caller, line)?;
         let mut others = vec![ModelNames::new(line.asked.clone(), &requested)];
         if model_policy::depends_on_model(app, &caller) {
-            for name in named.iter().copied().chain(settings.transcribed_by()) {
+            for name in named.iter().copied().chain(settings.transcription_model()) {
                 others.extend(model_policy::check_secondary(app, &caller, name)?);
             }
         }
@@ -53,7 +54,7 @@ impl Conversation {
         match self.current_policy(&BTreeSet::new()).await {
             Ok((caller, screen)) => {
                 self.transcripts.team = caller.team;
-                self.transcripts.rules = screen.map(Screen::check_live_audio).transpose()?.flatten();
+                self.transcripts.rules = screen.map(RequestScreen::check_live_audio).transpose()?.flatten();
             }
             Err(error) if error.retry_after().is_some() || error == Error::RulesUnavailable => {}
             Err(error) => return Err(error),
@@ -70,7 +71,7 @@ impl Conversation {
             return Ok(());
         }
         let (_, screen) = self.current_policy(named).await?;
-        screen.map(Screen::check_live_audio).transpose().map(drop)
+        screen.map(RequestScreen::check_live_audio).transpose().map(drop)
     }
 }
 
@@ -85,7 +86,7 @@ fn collect_models<'a>(value: &'a Value, named: &mut BTreeSet<&'a str>) {
     for (key, value) in value.as_object().into_iter().flatten() {
         match value.as_str() {
             Some(name) if is_model_key(key) => _ = named.insert(name),
-            _ if FREE_FORM.contains(&key.as_str()) => {}
+            _ if FREE_FORM_FIELDS.contains(&key.as_str()) => {}
             _ => collect_models(value, named),
         }
     }

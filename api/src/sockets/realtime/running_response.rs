@@ -1,22 +1,22 @@
 //! Tracks one running response of a realtime session. The response is counted and screened as it arrives, and is
 //! settled with the usage that the provider reports at the end.
 
-use super::super::Events;
+use super::super::SseDataParser;
 use crate::relay::HeldCall;
-use crate::settlement::{Call, EndedBy, Ending};
+use crate::settlement::{Call, CallEnding, InterruptSource};
 use dialects::Wire;
-use dialects::chat::{Basis, MediaTokens, Usage};
-use dialects::endpoints::{REALTIME, Told};
-use dialects::tokens::{Meter, Piece};
+use dialects::chat::{MediaTokens, Usage, UsageBasis};
+use dialects::endpoints::{REALTIME, ReportedUsage};
+use dialects::tokens::{Meter, TokenSource};
 use engine::error::Error;
-use engine::screening::AnswerStream;
+use engine::screening::StreamScreener;
 use tokio::time::Instant;
 
 /// The duration of one output audio token. Source: OpenAI, "Managing costs" of the Realtime API.
-const SPOKEN_MS_PER_TOKEN: u64 = 50;
+const OUTPUT_MS_PER_TOKEN: u64 = 50;
 
 /// A response that has been requested from the provider.
-pub(super) struct Running {
+pub(super) struct RunningResponse {
     call: Call,
     pub(super) deadline: Instant,
     /// The reserved input tokens. `output_max` is the reserved output tokens.
@@ -24,12 +24,12 @@ pub(super) struct Running {
     output_max: u64,
     written: Meter,
     spoken_ms: u64,
-    screening: Option<AnswerStream>,
+    screening: Option<StreamScreener>,
     /// Whether the response has been canceled.
     is_cancelled: bool,
 }
 
-impl Running {
+impl RunningResponse {
     pub(super) fn new(held: HeldCall) -> Self {
         Self {
             call: held.call,
@@ -38,41 +38,41 @@ impl Running {
             output_max: held.on.output_max,
             written: Meter::new(held.on.line.found.pool.tokenizer),
             spoken_ms: 0,
-            screening: held.screening.map(|rules| AnswerStream::new(rules, Wire::Responses, false)),
+            screening: held.screening.map(|rules| StreamScreener::new(rules, Wire::Responses, false)),
             is_cancelled: false,
         }
     }
 
     /// Records that the provider has started the response.
-    pub(super) fn begins(&mut self, id: &str) {
-        self.call.has_answer(None);
-        self.call.named_at_provider(id);
-        self.call.answer_begins();
+    pub(super) fn mark_started(&mut self, id: &str) {
+        self.call.mark_responded(None);
+        self.call.set_provider_request_id(id);
+        self.call.mark_first_token();
     }
 
-    pub(super) fn wrote(&mut self, text: &str) {
-        self.written.add(Piece::Escaped(text));
+    pub(super) fn record_text(&mut self, text: &str) {
+        self.written.add(TokenSource::Escaped(text));
     }
 
-    pub(super) fn spoke(&mut self, milliseconds: u64) {
+    pub(super) fn record_audio(&mut self, milliseconds: u64) {
         self.spoken_ms += milliseconds;
     }
 
     /// Returns true once, when the response first exceeds its reserved output and must be canceled.
-    pub(super) fn passes_its_cap(&mut self) -> bool {
-        let is_over = self.counted().completion > self.output_max;
+    pub(super) fn check_cap_exceeded(&mut self) -> bool {
+        let is_over = self.counted_usage().completion > self.output_max;
         is_over && !std::mem::replace(&mut self.is_cancelled, true)
     }
 
-    fn counted(&mut self) -> Usage {
-        let spoken = self.spoken_ms / SPOKEN_MS_PER_TOKEN;
+    fn counted_usage(&mut self) -> Usage {
+        let spoken = self.spoken_ms / OUTPUT_MS_PER_TOKEN;
         let prompt = self.prompt;
         let completion = spoken + self.written.tokens();
         Usage {
             prompt,
             completion,
             audio: MediaTokens::new(prompt, 0, spoken),
-            basis: Basis::Counted,
+            basis: UsageBasis::Counted,
             ..Usage::default()
         }
     }
@@ -81,41 +81,41 @@ impl Running {
     ///
     /// # Errors
     /// Returns an error that names the rule if a rule blocks the event.
-    pub(super) fn screened(&mut self, event: &str) -> Result<Vec<String>, Error> {
+    pub(super) fn screen_event(&mut self, event: &str) -> Result<Vec<String>, Error> {
         let Some(screening) = &mut self.screening else { return Ok(vec![event.to_owned()]) };
-        match screening.pass(format!("data: {}\n\n", event.replace(['\r', '\n'], " ")).into()) {
-            Ok(events) => Ok(Events::new().of(events)),
+        match screening.screen_events(format!("data: {}\n\n", event.replace(['\r', '\n'], " ")).into()) {
+            Ok(events) => Ok(SseDataParser::new().feed(events)),
             Err(blocked) => {
-                self.call.findings().iter().for_each(|findings| findings.blocked(&blocked));
+                self.call.findings().iter().for_each(|findings| findings.record_block(&blocked));
                 Err(blocked.into())
             }
         }
     }
 
     /// Settles the call from the complete `response`. Returns the conversation's tokens, including this response.
-    pub(super) fn done(mut self, response: &str) -> u64 {
-        let told = Told::of(&REALTIME, response.as_bytes()).tokens;
+    pub(super) fn complete(mut self, response: &str) -> u64 {
+        let told = ReportedUsage::parse(&REALTIME, response.as_bytes()).tokens;
         let usage = match told {
-            Some(told) => self.call.bounded(told),
-            None => self.counted(),
+            Some(told) => self.call.clamp_usage(told),
+            None => self.counted_usage(),
         };
         let tokens = usage.total();
-        self.end(Ending::Answered { http_status: 200, usage });
+        self.end(CallEnding::Answered { http_status: 200, usage });
         tokens
     }
 
     /// Ends the call after the provider rejected it.
-    pub(super) fn refused(self) {
-        self.end(Ending::Answered { http_status: 400, usage: Usage::default() });
+    pub(super) fn end_rejected(self) {
+        self.end(CallEnding::Answered { http_status: 400, usage: Usage::default() });
     }
 
     /// Ends the call as interrupted, with the usage counted so far.
-    pub(super) fn cut(mut self, by: EndedBy) {
-        let usage = self.counted();
-        self.end(Ending::Cut { http_status: 200, usage, by });
+    pub(super) fn interrupt(mut self, by: InterruptSource) {
+        let usage = self.counted_usage();
+        self.end(CallEnding::Cut { http_status: 200, usage, by });
     }
 
-    fn end(mut self, ending: Ending) {
+    fn end(mut self, ending: CallEnding) {
         if let (Some(screening), Some(findings)) = (&mut self.screening, self.call.findings()) {
             findings.answer.extend(std::mem::take(&mut screening.findings));
         }

@@ -1,11 +1,11 @@
 //! Applies the firewall to the conversation events of a realtime session: transcripts of the speaker, and items that repeat a
 //! transcript or a model's output.
 
-use super::super::Events;
+use super::super::SseDataParser;
 use dialects::Wire;
-use dialects::endpoints::{with_encoded, without_encoded};
+use dialects::endpoints::{restore_base64, strip_base64};
 use engine::error::Error;
-use engine::screening::{AnswerRules, AnswerStream, Findings};
+use engine::screening::{Findings, ResponseRules, StreamScreener};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ const TRANSCRIPTION: &str = "conversation.item.input_audio_transcription.";
 #[derive(Default)]
 pub(super) struct Transcripts {
     /// The response rules of the session's models.
-    pub(super) rules: Option<Arc<AnswerRules>>,
+    pub(super) rules: Option<Arc<ResponseRules>>,
     /// The team that blocked transcripts are counted for.
     pub(super) team: Option<[u8; 16]>,
     /// Unfinished transcripts by item ID. A match can span several deltas.
-    open: HashMap<String, AnswerStream>,
+    open: HashMap<String, StreamScreener>,
 }
 
 impl Transcripts {
-    pub(super) fn new(rules: Option<Arc<AnswerRules>>) -> Self {
+    pub(super) fn new(rules: Option<Arc<ResponseRules>>) -> Self {
         Self { rules, ..Self::default() }
     }
 
@@ -40,26 +40,26 @@ impl Transcripts {
     ) -> Result<Vec<String>, Error> {
         let stage = event_type.strip_prefix(TRANSCRIPTION);
         let open = stage.and_then(|_| self.open.remove(item));
-        let new = || Some(AnswerStream::new(self.rules.clone()?, Wire::Responses, false));
+        let new = || Some(StreamScreener::new(self.rules.clone()?, Wire::Responses, false));
         let Some(mut stream) = open.or_else(new) else { return Ok(vec![event.to_owned()]) };
-        let text = without_encoded(event);
+        let text = strip_base64(event);
         if stage.is_none() && is_client_text(&text) {
             return Ok(vec![event.to_owned()]);
         }
-        let passed = stream.pass(format!("data: {}\n\n", text.replace(['\r', '\n'], " ")).into());
+        let passed = stream.screen_events(format!("data: {}\n\n", text.replace(['\r', '\n'], " ")).into());
         match stage {
             Some("delta" | "segment") if passed.is_ok() => _ = self.open.insert(item.to_owned(), stream),
             // The matches in a repeated item were counted when its text first arrived.
             None if passed.is_ok() => {}
             _ => findings.extend(stream.findings),
         }
-        Ok(Events::new().of(passed?).iter().map(|screened| with_encoded(screened, event)).collect())
+        Ok(SseDataParser::new().feed(passed?).iter().map(|screened| restore_base64(screened, event)).collect())
     }
 }
 
 /// Returns whether an event only echoes text from the client, which the request rules have already checked.
 fn is_client_text(event: &str) -> bool {
-    let event = dialects::shape::tree(event).unwrap_or_default();
+    let event = dialects::shape::parse_tree(event).unwrap_or_default();
     let item = &event["item"];
     let is_from_client =
         matches!(item["role"].as_str(), Some("user" | "system")) || item["type"] == "function_call_output";

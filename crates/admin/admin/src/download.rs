@@ -9,7 +9,7 @@ use std::time::Duration;
 /// # Errors
 /// Returns an error if the download fails, or if the file is too large or not UTF-8. The error omits the URL, which
 /// might contain a secret.
-pub(crate) fn text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<String, String>> {
+pub(crate) fn fetch_text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<String, String>> {
     Box::pin(async move {
         let said = |error: reqwest::Error| error.without_url().to_string();
         let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(within);

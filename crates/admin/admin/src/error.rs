@@ -2,7 +2,7 @@
 //!
 //! The body is `{"error":{"code","message","field"}}`. `field` is present only if a specific field caused the error.
 
-use crate::format::{capitalized, terminated};
+use crate::format::{capitalize, ensure_period};
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
@@ -110,7 +110,7 @@ impl AdminError {
     }
 
     /// Returns a conversion of store errors that adds the name to a "not found" error.
-    pub(crate) fn naming(name: &str) -> impl FnOnce(StoreError) -> Self + '_ {
+    pub(crate) fn with_name(name: &str) -> impl FnOnce(StoreError) -> Self + '_ {
         move |error| match error {
             StoreError::NotFound(kind) => Self::not_found(kind, name),
             other => other.into(),
@@ -141,14 +141,14 @@ impl AdminError {
 fn field_message(field: &str, problem: &str) -> String {
     const VERBS: [&str; 8] = ["must ", "is ", "cannot ", "can ", "applies ", "needs ", "has ", "requires "];
     if VERBS.iter().any(|verb| problem.starts_with(verb)) {
-        terminated(&format!("`{field}` {problem}"))
+        ensure_period(&format!("`{field}` {problem}"))
     } else if problem.ends_with(['.', '?']) && !problem.starts_with(char::is_lowercase) {
         problem.to_owned()
     } else if ["level", "member", "index"].contains(&field) {
         // These problems come from the cluster and name their own subject.
-        terminated(&capitalized(problem))
+        ensure_period(&capitalize(problem))
     } else {
-        terminated(&format!("Invalid `{field}`: {problem}"))
+        ensure_period(&format!("Invalid `{field}`: {problem}"))
     }
 }
 
@@ -162,7 +162,7 @@ fn not_found_message(kind: &str, name: Option<&str>) -> String {
         "price" => ("price", "model price"),
         other => (other, other),
     };
-    let subject = name.map_or_else(|| format!("The {noun}"), |name| format!("{} \"{name}\"", capitalized(noun)));
+    let subject = name.map_or_else(|| format!("The {noun}"), |name| format!("{} \"{name}\"", capitalize(noun)));
     let ending = if ["alias", "batch"].contains(&noun) { "es" } else { "s" };
     format!("{subject} was not found. Run `gateway {command} list` to see all {noun}{ending}.")
 }
@@ -197,7 +197,7 @@ impl From<firewall::rules::BadRule> for AdminError {
         } else {
             format!("Guardrail \"{}\" is", bad.rule)
         };
-        Self::invalid(&bad.rule, terminated(&format!("{subject} invalid: {}", bad.problem)))
+        Self::invalid(&bad.rule, ensure_period(&format!("{subject} invalid: {}", bad.problem)))
     }
 }
 
@@ -255,7 +255,7 @@ fn unavailable(cause: &sqlx::Error) -> AdminError {
 }
 
 /// Rejects a feature that was introduced in `release` while the cluster is still at an earlier release.
-pub(crate) fn may_have(what: &str, release: u8, state: &State) -> Result<(), AdminError> {
+pub(crate) fn require_release(what: &str, release: u8, state: &State) -> Result<(), AdminError> {
     if state.has_release(release) {
         return Ok(());
     }

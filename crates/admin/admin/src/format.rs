@@ -6,7 +6,7 @@ use ledger::model::{Dimension, QuotaUnit, QuotaWindow};
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::identity::quota_name;
-use store::usage::decisions::LimitMet;
+use store::usage::decisions::ReachedLimit;
 
 /// Formats a duration like [`span`].
 pub(crate) fn elapsed(duration: Duration) -> String {
@@ -14,21 +14,21 @@ pub(crate) fn elapsed(duration: Duration) -> String {
 }
 
 /// Returns the text with a capital first letter.
-pub(crate) fn capitalized(text: &str) -> String {
+pub(crate) fn capitalize(text: &str) -> String {
     let mut text = text.to_owned();
     text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
     text
 }
 
 /// Returns the text with a final period, unless it ends with a period or a question mark already.
-pub(crate) fn terminated(text: &str) -> String {
+pub(crate) fn ensure_period(text: &str) -> String {
     format!("{text}{}", if text.ends_with(['.', '?']) { "" } else { "." })
 }
 
 /// Formats an amount in the unit of a limit, e.g. `2,000 tokens` or `$20.00`.
 pub(crate) fn amount(dimension: Dimension, amount: u64) -> String {
     match dimension {
-        Dimension::Quota(kind) if kind.is_money() => money(amount),
+        Dimension::Quota(kind) if kind.is_budget() => money(amount),
         Dimension::Quota(kind) if kind.unit() == QuotaUnit::Requests => several(amount, "request"),
         Dimension::Requests | Dimension::Concurrent => several(amount, "request"),
         Dimension::Tokens | Dimension::Quota(_) => several(amount, "token"),
@@ -38,7 +38,7 @@ pub(crate) fn amount(dimension: Dimension, amount: u64) -> String {
 }
 
 /// Formats a limit, e.g. `2,000,000 tokens per minute`, `8 requests at a time` or `$20.00 per day`.
-pub(crate) fn limit(limit: &LimitMet) -> String {
+pub(crate) fn limit(limit: &ReachedLimit) -> String {
     let dimension = limit.dimension();
     let over = match (dimension, limit.per_us) {
         (Dimension::Concurrent, _) => "at a time".to_owned(),
@@ -77,7 +77,7 @@ pub(crate) fn dimension_name(dimension: Dimension) -> &'static str {
 }
 
 /// Returns a limit as JSON. `of` is the limit's owner in the form that CLI commands accept.
-pub(crate) fn limit_shown(met: &LimitMet, of: &str) -> Value {
+pub(crate) fn limit_json(met: &ReachedLimit, of: &str) -> Value {
     json!({
         "of": of, "counts": dimension_name(met.dimension()), "most": Some(met.most).filter(|most| *most > 0),
         "per_s": Some(met.per_us / 1_000_000).filter(|per_s| *per_s > 0), "is_providers": met.is_providers, "in_words": limit(met),
@@ -85,7 +85,7 @@ pub(crate) fn limit_shown(met: &LimitMet, of: &str) -> Value {
 }
 
 /// Formats a list as `a`, `a and b` or `a, b and c`. Items beyond `most` are summarized, e.g. as `and 7 more`.
-pub(crate) fn listed(all: &[String], most: usize) -> String {
+pub(crate) fn join_list(all: &[String], most: usize) -> String {
     let more = (all.len() > most).then(|| format!("{} more", number((all.len() - most) as u64)));
     let mut names: Vec<String> = all.iter().take(most).cloned().chain(more).collect();
     match names.pop() {
@@ -97,27 +97,27 @@ pub(crate) fn listed(all: &[String], most: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::usage::decisions::LimitOf;
+    use store::usage::decisions::ReachedLimitOwner;
 
     #[test]
     fn numbers_times_and_limits_are_human_readable() {
         assert_eq!([0, 999, 1_204, 2_000_000].map(number), ["0", "999", "1,204", "2,000,000"]);
         assert_eq!([1, 2_500_000, 720_000_000, 12_600_000_000].map(span), ["1 ms", "2.5 s", "12 min", "3.5 h"]);
         let of = |dimension, most, per_us| {
-            let mut met = LimitMet::unknown(LimitOf::Pool("m".into()), dimension);
+            let mut met = ReachedLimit::unknown(ReachedLimitOwner::Pool("m".into()), dimension);
             (met.most, met.per_us) = (most, per_us);
             limit(&met)
         };
         assert_eq!(of(Dimension::Tokens, 2_000_000, 60_000_000), "2,000,000 tokens per minute");
         assert_eq!(of(Dimension::Concurrent, 1, 0), "1 request at a time");
-        assert_eq!(of(QuotaWindow::Day.money().dimension(), 20_000_000_000, 0), "$20.00 per day");
+        assert_eq!(of(QuotaWindow::Day.budget().dimension(), 20_000_000_000, 0), "$20.00 per day");
         assert_eq!(
-            [Dimension::Tokens, QuotaWindow::Total.money().dimension()].map(|which| of(which, 0, 0)),
+            [Dimension::Tokens, QuotaWindow::Total.budget().dimension()].map(|which| of(which, 0, 0)),
             ["tokens (rate unknown)", "spend in total"]
         );
         let names = ["a", "b", "c"].map(str::to_owned);
         assert_eq!(
-            [listed(&names[..1], 2), listed(&names, 3), listed(&names, 2)],
+            [join_list(&names[..1], 2), join_list(&names, 3), join_list(&names, 2)],
             ["a", "a, b and c", "a, b and 1 more"]
         );
     }

@@ -8,19 +8,19 @@ mod sign_in;
 mod token;
 mod vendors;
 
-pub use sign_in::{Begun, NotSignedIn, SignedIn};
+pub use sign_in::{LoginProvider, SignInError, SignedInUser};
 
-use base::clock::agreed_us;
-use discovery::Documents;
+use base::clock::cluster_wall_us;
+use discovery::DiscoveryCache;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use store::identity::{KeyExpiry, LookupError, Vouched};
+use store::identity::{FederatedIdentity, KeyExpiry, LookupError};
 
 /// The allowed clock skew between an issuer and this node.
-const CLOCKS_APART_S: u64 = 90;
+const CLOCK_SKEW_S: u64 = 90;
 
 /// An issuer cannot be created from its configuration.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub struct Issuers(Arc<Vec<Issuer>>);
 struct Issuer {
     name: String,
     config: gateway_config::Issuer,
-    documents: Documents,
+    documents: DiscoveryCache,
 }
 
 impl fmt::Debug for Issuers {
@@ -51,10 +51,10 @@ impl Issuers {
     ///
     /// # Errors
     /// Returns an error that names the issuer if one of its files cannot be read.
-    pub fn of(issuers: &BTreeMap<String, gateway_config::Issuer>) -> Result<Self, IssuerConfigError> {
+    pub fn from_config(issuers: &BTreeMap<String, gateway_config::Issuer>) -> Result<Self, IssuerConfigError> {
         let issuers = issuers.iter().map(|(name, config)| {
-            let documents =
-                Documents::of(config).map_err(|reason| IssuerConfigError { issuer: name.clone(), reason })?;
+            let documents = DiscoveryCache::from_config(config)
+                .map_err(|reason| IssuerConfigError { issuer: name.clone(), reason })?;
             Ok(Issuer { name: name.clone(), config: config.clone(), documents })
         });
         issuers.collect::<Result<_, IssuerConfigError>>().map(|issuers| Self(Arc::new(issuers)))
@@ -65,13 +65,13 @@ impl Issuers {
         self.0.is_empty()
     }
 
-    async fn verified(&self, token: &str) -> Result<(Vouched, u64), LookupError> {
+    async fn verify_token(&self, token: &str) -> Result<(FederatedIdentity, u64), LookupError> {
         let read = token::read(token).ok_or(LookupError::Token("the token is malformed"))?;
         let mut last = LookupError::Token("the token was not signed by a configured issuer");
         for issuer in self.0.iter().filter(|issuer| !issuer.config.audiences.is_empty()) {
-            match issuer.documents.keys_of(&read).await {
+            match issuer.documents.signing_keys(&read).await {
                 // Several configuration tables can share an issuer, with different audiences or required claims.
-                Ok(keys) => match issuer.caller(token, &read, &keys) {
+                Ok(keys) => match issuer.authenticate(token, &read, &keys) {
                     Ok((vouched, until)) => return Ok((self.complete(vouched), until)),
                     Err(why) => last = why,
                 },
@@ -83,15 +83,15 @@ impl Issuers {
     }
 
     /// Fills in the fields that depend on the other issuers and on the current time.
-    fn complete(&self, vouched: Vouched) -> Vouched {
+    fn complete(&self, vouched: FederatedIdentity) -> FederatedIdentity {
         let email = vouched.email.as_deref().unwrap_or_default();
         let mut others = self.0.iter().filter(|issuer| issuer.name != vouched.issuer);
-        let now_s = agreed_us() / 1_000_000;
+        let now_s = cluster_wall_us() / 1_000_000;
         // A time far in the future would make every later token look outdated.
         let issued_at_s = vouched.issued_at_s.or(vouched.is_interactive.then_some(now_s));
-        Vouched {
+        FederatedIdentity {
             is_other_issuers_domain: others.any(|issuer| claims::has_domain(&issuer.config, email)),
-            issued_at_s: issued_at_s.map(|at| at.min(now_s + CLOCKS_APART_S)),
+            issued_at_s: issued_at_s.map(|at| at.min(now_s + CLOCK_SKEW_S)),
             ..vouched
         }
     }
@@ -103,22 +103,28 @@ impl Issuers {
     }
 }
 
-impl store::identity::Issuers for Issuers {
-    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(Vouched, u64), LookupError>> {
-        Box::pin(self.verified(token))
+impl store::identity::TokenVerifier for Issuers {
+    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(FederatedIdentity, u64), LookupError>> {
+        Box::pin(self.verify_token(token))
     }
 }
 
 impl Issuer {
     /// Verifies a token that was sent instead of an API key. Returns its identity and its expiration time in
     /// microseconds.
-    fn caller(&self, token: &str, read: &token::Head, keys: &[Value]) -> Result<(Vouched, u64), LookupError> {
+    fn authenticate(
+        &self,
+        token: &str,
+        read: &token::TokenMetadata,
+        keys: &[Value],
+    ) -> Result<(FederatedIdentity, u64), LookupError> {
         let claims = token::verify(token, read, keys).map_err(LookupError::Token)?;
-        let until = token::until(&claims, agreed_us() / 1_000_000, CLOCKS_APART_S).map_err(LookupError::Token)?;
-        if !token::is_for(&claims, &self.config.audiences) {
+        let until =
+            token::check_expiry(&claims, cluster_wall_us() / 1_000_000, CLOCK_SKEW_S).map_err(LookupError::Token)?;
+        if !token::has_audience(&claims, &self.config.audiences) {
             return Err(LookupError::Token("the token's `aud` claim does not match any configured audience"));
         }
-        let vouched = claims::vouched(&self.name, &self.config, &claims);
+        let vouched = claims::to_identity(&self.name, &self.config, &claims);
         Ok((vouched.map_err(LookupError::Token)?, until.saturating_mul(1_000_000)))
     }
 }

@@ -87,7 +87,7 @@ impl PeerCall {
 
 /// Sends a request to every other member and returns the responses by node. A node that does not respond in time has
 /// `None`.
-pub(crate) async fn ask<T: DeserializeOwned>(
+pub(crate) async fn query_all<T: DeserializeOwned>(
     leader: &Leader,
     call: PeerCall,
     within: Duration,
@@ -95,11 +95,11 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     let group = leader.group();
     let own = group.identity().node_id;
     let others = group.members().into_iter().map(|member| member.id).filter(|&id| id != own).collect();
-    ask_nodes(leader, others, call, within).await
+    query_nodes(leader, others, call, within).await
 }
 
 /// Sends the same request to each of `nodes`. A node that does not respond in time has no result.
-pub(crate) async fn ask_nodes<T: DeserializeOwned>(
+pub(crate) async fn query_nodes<T: DeserializeOwned>(
     leader: &Leader,
     nodes: Vec<u64>,
     call: PeerCall,

@@ -4,7 +4,7 @@
 mod dispatch;
 
 use crate::limits::capacity::Capacity;
-use crate::limits::cluster_usage::ClusterUse;
+use crate::limits::cluster_usage::ClusterUsage;
 use crate::settings::documents::Kind;
 use crate::settings::model_documents::{ModelDocuments, Models};
 use crate::settings::rule_documents::{RuleDocuments, Rules};
@@ -22,7 +22,7 @@ use store::private_file;
 pub const SETTING_FILES: [&str; 3] = [Rules::FILE, key_rotation::FILE, Models::FILE];
 
 /// The name of the backup entry that contains the database rows for users, keys and prices.
-pub const KEPT_ROWS: &str = "rows.jsonl";
+pub const BACKUP_ROWS_FILE: &str = "rows.jsonl";
 
 /// A node's replicated settings. Clones share the same state.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ pub(crate) struct SharedSettings {
     /// The models that were added on top of the configuration files.
     pub models: ModelDocuments,
     marketplace: Marketplace,
-    cluster_use: Arc<ClusterUse>,
+    cluster_use: Arc<ClusterUsage>,
     app: Arc<App>,
     leader: raft::Leader,
     data_dir: Arc<Path>,
@@ -61,13 +61,13 @@ impl SharedSettings {
         let cluster_use = capacity.cluster_use.clone();
         let data_dir = Arc::from(data_dir);
         let settings = Self { target_keys, rules, models, marketplace, cluster_use, app, leader, data_dir };
-        group.share(Arc::new(settings.clone()));
+        group.share_settings(Arc::new(settings.clone()));
         tokio::join!(
-            settings.target_keys.keep_up(),
-            settings.rules.documents().keep_up(),
-            settings.models.documents().keep_up()
+            settings.target_keys.start_sync(),
+            settings.rules.documents().start_sync(),
+            settings.models.documents().start_sync()
         );
-        settings.models.follow_file_limits().await;
+        settings.models.apply_file_limits().await;
         settings
     }
 

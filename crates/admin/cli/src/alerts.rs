@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AlertsCommand {
-    /// Send a test alert and a test heartbeat. Exits with code 3 if delivery fails or no alert URL is configured.
+    /// Send a test alert and a test heartbeat (the periodic signal that the gateway is running). Exits with code 3 if
+    /// delivery fails or no alert URL is configured.
     Test,
 }
 
@@ -16,7 +17,7 @@ impl AlertsCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let AlertsCommand::Test = self;
         let sent: Value = context.client.json(Call::post(&["alerts", "test"], &json!({}))).await?;
-        context.output.show(&sent, described)?;
+        context.output.show(&sent, render)?;
         let has_failed = |what: &str| sent[what]["state"] == "failed";
         if has_failed("alerts") || has_failed("heartbeat") {
             return Err(Failure::Unhealthy(
@@ -34,7 +35,7 @@ impl AlertsCommand {
     }
 }
 
-fn described(sent: &Value) -> String {
+fn render(sent: &Value) -> String {
     let line = |what: &str, key: &str| match sent[what]["state"].as_str() {
         Some("taken") => format!("{what}: delivered"),
         Some("failed") => format!("{what}: delivery failed: {}", sent[what]["cause"].as_str().unwrap_or("unknown")),

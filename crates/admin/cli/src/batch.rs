@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(super) struct BatchArgs {
-    /// Your API key. We recommend setting it with the environment variable instead of this option. For a local gateway,
-    /// defaults to the key in ./data/dev/key.
+    /// Your API key. We recommend setting the key with the environment variable instead of this option. For a local
+    /// gateway, defaults to the key in ./data/dev/key.
     #[arg(long, global = true, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     pub(super) api_key: Option<String>,
     #[command(subcommand)]
@@ -53,12 +53,12 @@ enum BatchCommand {
 }
 
 impl BatchArgs {
-    pub(super) fn is_of_admin(&self) -> bool {
+    pub(super) fn needs_admin(&self) -> bool {
         matches!(self.run, BatchCommand::List { all_keys: true } | BatchCommand::Cancel { all_keys: true, .. })
     }
 
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let is_of_admin = self.is_of_admin();
+        let is_of_admin = self.needs_admin();
         self.run.run(context).await.map_err(|failure| match failure {
             Failure::NotAllowed(said) if !is_of_admin => {
                 // The advice to pass the admin key does not apply to a command that uses an API key.
@@ -80,9 +80,9 @@ impl BatchCommand {
                 let all = if all_keys {
                     client.pages("batches", || Call::get(&["batches"])).await?
                 } else {
-                    own(context).await?
+                    fetch_own_batches(context).await?
                 };
-                return context.output.show(&all, |all| listed(all));
+                return context.output.show(&all, |all| render_list(all));
             }
             Self::Show { batch } => client.json(Call::get(&["v1", "batches", &batch])).await?,
             Self::Cancel { batch, all_keys: true } => client.json(Call::delete(&["batches", &batch])).await?,
@@ -90,12 +90,12 @@ impl BatchCommand {
                 client.json(Call::post(&["v1", "batches", &batch, "cancel"], &json!({}))).await?
             }
         };
-        context.output.show(&batch, shown)
+        context.output.show(&batch, render)
     }
 }
 
 /// Returns all batches of the API key, newest first.
-async fn own(context: &Context) -> Result<Vec<Value>, Failure> {
+async fn fetch_own_batches(context: &Context) -> Result<Vec<Value>, Failure> {
     let mut all: Vec<Value> = Vec::new();
     loop {
         let after = all.last().and_then(|last| last["id"].as_str());
@@ -108,7 +108,7 @@ async fn own(context: &Context) -> Result<Vec<Value>, Failure> {
     }
 }
 
-fn listed(batches: &[Value]) -> String {
+fn render_list(batches: &[Value]) -> String {
     let has_keys = batches.iter().any(|batch| batch.get("key").is_some());
     let rows = batches.iter().map(|batch| {
         let key = has_keys.then(|| cell(&batch["key"]));
@@ -117,7 +117,7 @@ fn listed(batches: &[Value]) -> String {
             display::state(batch),
             display::lines(batch),
             display::cost(batch),
-            display::end(batch),
+            display::format_end(batch),
         ];
         [cell(&batch["id"])].into_iter().chain(key).chain(rest)
     });
@@ -125,15 +125,15 @@ fn listed(batches: &[Value]) -> String {
     table(&head.filter(|name| has_keys || *name != "KEY").collect::<Vec<_>>(), rows)
 }
 
-fn shown(batch: &Value) -> String {
+fn render(batch: &Value) -> String {
     pairs([
         ("batch", cell(&batch["id"])),
         ("model", cell(&batch["model"])),
         ("status", display::state(batch)),
-        ("reason", display::why(batch).unwrap_or_default()),
+        ("reason", display::status_reason(batch).unwrap_or_default()),
         ("completed", display::lines(batch)),
         ("cost", display::cost(batch)),
-        ("ETA", display::end(batch)),
+        ("ETA", display::format_end(batch)),
         ("provider", display::service(batch).unwrap_or_default()),
         ("output file", cell(&batch["output_file_id"])),
         ("error file", cell(&batch["error_file_id"])),

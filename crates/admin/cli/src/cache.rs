@@ -46,11 +46,13 @@ pub(super) enum CacheCommand {
 impl CacheCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         // A change waits for unresponsive nodes.
-        let client = context.client.patient(context.client.timeout() + Duration::from_secs(6));
+        let client = context.client.with_min_timeout(context.client.timeout() + Duration::from_secs(6));
         let shown: Value = match self {
             Self::List => {
                 let all: Value = client.json(Call::get(&["caches"])).await?;
-                return context.output.show(&all["caches"], |all| listed(all.as_array().map_or(&[], Vec::as_slice)));
+                return context
+                    .output
+                    .show(&all["caches"], |all| render_list(all.as_array().map_or(&[], Vec::as_slice)));
             }
             Self::On { scope, ttl, price_percent, models } => {
                 let mut body =
@@ -66,11 +68,11 @@ impl CacheCommand {
                     .show(&gone, |gone| format!("Disabled response caching for \"{}\".", cell(&gone["name"])));
             }
         };
-        context.output.show(&shown, |shown| listed(std::slice::from_ref(shown)))
+        context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))
     }
 }
 
-fn listed(caches: &[Value]) -> String {
+fn render_list(caches: &[Value]) -> String {
     let rows = caches.iter().map(|cache| {
         let kind = cache["scope"].as_str().and_then(|scope| scope.split(':').next()).unwrap_or_default();
         let models: Vec<String> = cache["models"].as_array().into_iter().flatten().map(cell).collect();

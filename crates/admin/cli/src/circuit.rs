@@ -11,20 +11,21 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CircuitCommand {
-    /// List the circuit breaker state of every target.
+    /// List the circuit breaker state of every target (provider endpoint).
     List,
-    /// Show a target's circuit breaker state.
+    /// Show the circuit breaker state of a target (provider endpoint).
     Show {
         /// Target name, as shown by `gateway model target list`.
         target: String,
     },
-    /// Open a target's circuit breaker. The target receives no requests until you close the circuit breaker.
+    /// Stop sending requests to a target (provider endpoint) by opening its circuit breaker. The circuit breaker stays
+    /// open until you close it.
     #[command(after_help = "Examples:\n  gateway model circuit open gpu-2")]
     Open {
         /// Target name, as shown by `gateway model target list`.
         target: String,
     },
-    /// Close a target's circuit breaker to resume sending requests to the target immediately.
+    /// Immediately resume sending requests to a target (provider endpoint) by closing its circuit breaker.
     #[command(after_help = "Examples:\n  gateway model circuit close gpu-2")]
     Close {
         /// Target name, as shown by `gateway model target list`.
@@ -71,11 +72,11 @@ impl RouteCommand {
 /// Shows how a request for a model would be routed.
 pub(super) async fn explain(context: &Context, model: &str) -> Result<(), Failure> {
     let route: RouteView = context.client.json(Call::get(&["routes", model])).await?;
-    context.output.show(&route, explained)
+    context.output.show(&route, render_route)
 }
 
 /// Returns the circuit breaker of every target.
-pub(super) async fn all(context: &Context) -> Result<Vec<CircuitView>, Failure> {
+pub(super) async fn fetch_all(context: &Context) -> Result<Vec<CircuitView>, Failure> {
     let mut listed: Value = context.client.json(Call::get(&["circuits"])).await?;
     let circuits = listed.get_mut("circuits").map(Value::take).unwrap_or_default();
     serde_json::from_value(circuits).map_err(|error| Failure::unexpected_response(&error))
@@ -98,7 +99,7 @@ fn circuits(circuits: &[CircuitView]) -> String {
     table(&["TARGET", "STATE", "FAILURES", "OPEN FOR", "NEXT PROBE"], rows)
 }
 
-fn explained(route: &RouteView) -> String {
+fn render_route(route: &RouteView) -> String {
     let mut lines: Vec<String> = route.steps.iter().map(|step| format!("- {step}")).collect();
     let rows = route.targets.iter().map(|target| {
         let percent = format!("{:.0}%", target.share_percent);

@@ -15,11 +15,11 @@ const DEV_DIR: &str = "data/dev";
 
 /// The maximum time that one endpoint can take to return its metrics. A new TLS connection and the request take three round trips, 1.2 s at
 /// 400 ms.
-const SCRAPE_WITHIN: Duration = Duration::from_secs(2);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics of an endpoint.
 #[derive(Clone, Debug)]
-pub(super) struct Scraped {
+pub(super) struct EndpointMetrics {
     pub(super) url: String,
     /// The metrics text, or `None` if the endpoint did not respond.
     pub(super) text: Option<String>,
@@ -50,7 +50,7 @@ impl Endpoints {
         Some(key.trim().to_owned()).filter(|key| !key.is_empty())
     }
 
-    pub(super) fn shown(&self) -> String {
+    pub(super) fn display(&self) -> String {
         self.0.iter().map(|url| url.as_str().trim_end_matches('/')).collect::<Vec<_>>().join(", ")
     }
 }
@@ -96,7 +96,7 @@ impl<'a> Call<'a> {
     /// Creates a POST request that uploads a file.
     pub(super) fn upload(path: &'a [&'a str], content_type: &str, bytes: Vec<u8>) -> Self {
         let call = Self { method: Method::POST, bytes: Some(bytes.into()), ..Self::get(path) };
-        call.header("content-type", Some(content_type)).patient()
+        call.header("content-type", Some(content_type)).with_long_timeout()
     }
 
     /// Adds a header if `value` is present.
@@ -116,12 +116,12 @@ impl<'a> Call<'a> {
     }
 
     /// Returns whether the request can change state. A preview uses POST but changes nothing.
-    fn writes(&self) -> bool {
+    fn is_mutating(&self) -> bool {
         self.method != Method::GET && self.path != ["preview"]
     }
 
     /// Extends the timeout for a slow request, such as one that scans many usage records.
-    pub(super) fn patient(self) -> Self {
+    pub(super) fn with_long_timeout(self) -> Self {
         Self { patience: Duration::from_secs(600), ..self }
     }
 
@@ -134,7 +134,7 @@ impl<'a> Call<'a> {
     fn url(&self, endpoint: &Url) -> Url {
         let mut url = endpoint.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
-            let is_open = self.path.first().is_some_and(|first| OPEN.contains(first));
+            let is_open = self.path.first().is_some_and(|first| NON_ADMIN_ROUTES.contains(first));
             let root: &[&str] = match self.path {
                 ["v1", ..] => &[],
                 _ if is_open => &["api", "v1"],
@@ -150,7 +150,7 @@ impl<'a> Call<'a> {
 }
 
 /// The routes that need no admin role: information about the caller's own key, and sign-in.
-const OPEN: [&str; 2] = ["me", "sign-in"];
+const NON_ADMIN_ROUTES: [&str; 2] = ["me", "sign-in"];
 
 fn json(body: &impl Serialize) -> serde_json::Value {
     serde_json::to_value(body).expect("request bodies are plain structs")
@@ -179,8 +179,8 @@ impl Client {
     }
 
     /// Formats the endpoints for messages.
-    pub(super) fn shown(&self) -> String {
-        self.endpoints.shown()
+    pub(super) fn display_endpoints(&self) -> String {
+        self.endpoints.display()
     }
 
     /// Returns the admin key, if any.
@@ -194,13 +194,13 @@ impl Client {
     }
 
     /// Returns a copy of the client that waits at least `timeout` for a response.
-    pub(super) fn patient(&self, timeout: Duration) -> Self {
+    pub(super) fn with_min_timeout(&self, timeout: Duration) -> Self {
         Self { timeout: self.timeout.max(timeout), ..self.clone() }
     }
 
     /// Returns a copy of the client that changes nothing. It records the first mutating request in the preview format,
     /// and fails that request.
-    pub(super) fn keeping_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
+    pub(super) fn capture_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
         let kept = Arc::new(OnceLock::new());
         (Self { kept: Some(kept.clone()), ..self.clone() }, kept)
     }
@@ -223,14 +223,14 @@ impl Client {
 
     /// Sends a request and parses the response as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, Failure> {
-        let writes = call.writes();
+        let writes = call.is_mutating();
         let path = call.path;
         let within = self.timeout.max(call.patience);
         let answer = tokio::time::timeout(within, async {
             let answer = self.send(call).await?;
-            answer.bytes().await.map_err(|error| broken_off(writes, &error))
+            answer.bytes().await.map_err(|error| interrupted_error(writes, &error))
         });
-        let body = match answer.await.unwrap_or_else(|_| Err(timed_out(within, writes))) {
+        let body = match answer.await.unwrap_or_else(|_| Err(timeout_error(within, writes))) {
             Err(Failure::Refused(said)) if said.ends_with(" not found") || said.contains(" was not found. Run ") => {
                 return Err(Failure::Refused(Box::pin(self.not_found(path, said)).await));
             }
@@ -263,26 +263,26 @@ impl Client {
     /// Sends a request and returns the response so that its body can be streamed.
     pub(super) async fn stream(&self, call: Call<'_>) -> Result<Response, Failure> {
         let answer = tokio::time::timeout(self.timeout, self.send(call)).await;
-        answer.unwrap_or_else(|_| Err(timed_out(self.timeout, false)))
+        answer.unwrap_or_else(|_| Err(timeout_error(self.timeout, false)))
     }
 
     /// Fetches the metrics of every endpoint. The text is `None` for endpoints that do not respond.
-    pub(super) async fn scrape(&self) -> Vec<Scraped> {
+    pub(super) async fn scrape(&self) -> Vec<EndpointMetrics> {
         let all = self.endpoints.0.iter().map(|endpoint| async {
             let read = async { self.http.get(endpoint.join("/metrics").ok()?).send().await.ok()?.text().await.ok() };
-            let text = tokio::time::timeout(self.timeout.min(SCRAPE_WITHIN), read).await.ok().flatten();
-            Scraped { url: endpoint.as_str().trim_end_matches('/').to_owned(), text }
+            let text = tokio::time::timeout(self.timeout.min(SCRAPE_TIMEOUT), read).await.ok().flatten();
+            EndpointMetrics { url: endpoint.as_str().trim_end_matches('/').to_owned(), text }
         });
         futures_util::future::join_all(all).await
     }
 
     /// Returns the identity and permissions of this client's key.
-    pub(super) async fn own(&self) -> Result<serde_json::Value, Failure> {
+    pub(super) async fn fetch_me(&self) -> Result<serde_json::Value, Failure> {
         self.json(Call::get(&["me"])).await
     }
 
     /// Returns a separate client for each endpoint.
-    pub(super) fn each(&self) -> impl Iterator<Item = Self> + '_ {
+    pub(super) fn per_endpoint(&self) -> impl Iterator<Item = Self> + '_ {
         self.endpoints.0.iter().map(|url| Self { endpoints: Endpoints(vec![url.clone()]), ..self.clone() })
     }
 
@@ -316,20 +316,20 @@ impl Client {
                 Ok(answer) if answer.status().is_success() => return Ok(answer),
                 Ok(answer) => {
                     let status = answer.status().as_u16();
-                    let failure = Failure::of_answer(status, &answer.text().await.unwrap_or_default());
+                    let failure = Failure::from_response(status, &answer.text().await.unwrap_or_default());
                     if !matches!(failure, Failure::NoQuorum(_)) {
                         return Err(failure);
                     }
                     unavailable.get_or_insert(failure);
                 }
-                Err(error) if error.is_connect() => last = root(&error),
-                Err(error) => return Err(broken_off(call.writes(), &error)),
+                Err(error) if error.is_connect() => last = root_cause(&error),
+                Err(error) => return Err(interrupted_error(call.is_mutating(), &error)),
             }
         }
         if let Some(failure) = unavailable {
             return Err(failure);
         }
-        let shown = self.endpoints.shown();
+        let shown = self.endpoints.display();
         Err(Failure::Unreachable(format!(
             "Could not connect to the gateway at {shown}: {last}. Check that it is running, or use `--endpoint` to \
              specify another address."
@@ -337,7 +337,7 @@ impl Client {
     }
 }
 
-fn timed_out(after: Duration, writes: bool) -> Failure {
+fn timeout_error(after: Duration, writes: bool) -> Failure {
     let said = format!(
         "The request timed out after {}.",
         base::format::duration(after.as_micros().try_into().unwrap_or(u64::MAX))
@@ -348,13 +348,13 @@ fn timed_out(after: Duration, writes: bool) -> Failure {
     Failure::Unreachable(format!("{said} Use `--timeout` to wait longer."))
 }
 
-fn broken_off(writes: bool, error: &reqwest::Error) -> Failure {
-    let said = format!("The connection to the gateway was interrupted: {}.", root(error));
+fn interrupted_error(writes: bool, error: &reqwest::Error) -> Failure {
+    let said = format!("The connection to the gateway was interrupted: {}.", root_cause(error));
     if writes { Failure::OutcomeUnknown(format!("{said} {CHECK_FIRST}")) } else { Failure::Unreachable(said) }
 }
 
 /// Returns the innermost cause of an error, which is the part that users can act on.
-fn root(error: &reqwest::Error) -> String {
+fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;

@@ -38,12 +38,12 @@ pub(super) enum ClusterCommand {
     /// Add a node to the cluster as a non-voting member. Start the node with `cluster.join = true` first.
     #[command(after_help = "Examples:\n  gateway cluster add 4 10.0.0.4:7081")]
     Add {
-        /// ID of the new node. It must not have been used in this cluster before.
+        /// ID of the new node. Choose an ID that has never been used in this cluster.
         id: u64,
-        /// Peer address of the new node, as HOST:PORT.
+        /// Address that other nodes use to connect to the new node, as HOST:PORT.
         addr: String,
     },
-    /// Promote a non-voting member to a voting member.
+    /// Promote a non-voting member to a voting member, which takes part in electing the cluster leader.
     Promote {
         /// Node ID.
         id: u64,
@@ -53,7 +53,7 @@ pub(super) enum ClusterCommand {
         /// Node ID.
         id: u64,
     },
-    /// Transfer leadership to another node.
+    /// Make another node the cluster leader.
     TransferLeader {
         /// ID of the new leader. Defaults to any other voting member.
         id: Option<u64>,
@@ -128,21 +128,21 @@ impl ClusterCommand {
             ClusterCommand::Members => context.output.show(&status(context).await?.nodes, |nodes| members(nodes)),
             ClusterCommand::Add { id, addr } => {
                 let member = serde_json::json!({ "id": id, "addr": addr });
-                changed(context, Call::post(&["cluster", "members"], &member)).await
+                apply_change(context, Call::post(&["cluster", "members"], &member)).await
             }
             ClusterCommand::Promote { id } => {
                 let id = id.to_string();
                 let nothing = serde_json::json!({});
-                changed(context, Call::post(&["cluster", "members", &id, "promote"], &nothing)).await
+                apply_change(context, Call::post(&["cluster", "members", &id, "promote"], &nothing)).await
             }
             ClusterCommand::Remove { id } => {
                 let id = id.to_string();
                 context.confirm(&format!("This permanently removes node {id} from the cluster"), &id)?;
-                changed(context, Call::delete(&["cluster", "members", &id])).await
+                apply_change(context, Call::delete(&["cluster", "members", &id])).await
             }
             ClusterCommand::TransferLeader { id } => {
                 let leader = id.map_or(serde_json::json!({}), |id| serde_json::json!({ "id": id }));
-                changed(context, Call::post(&["cluster", "leader"], &leader)).await
+                apply_change(context, Call::post(&["cluster", "leader"], &leader)).await
             }
             ClusterCommand::Drain { id, undo, wait } => leave::drain(context, id, undo, wait).await,
             ClusterCommand::Fence { id } => leave::fence(context, id).await,
@@ -160,7 +160,7 @@ impl ClusterCommand {
 /// Returns the cluster status from a node that reaches a majority, or else from the first node that responds.
 pub(super) async fn status(context: &Context) -> Result<ClusterStatus, Failure> {
     let mut first = None;
-    for client in context.client.each() {
+    for client in context.client.per_endpoint() {
         let status = client.json(Call::get(&["cluster"])).await;
         if status.as_ref().is_ok_and(has_majority) {
             return status;
@@ -189,7 +189,7 @@ pub(super) fn node_state(status: &ClusterStatus, node: &ClusterNode) -> &'static
     }
 }
 
-async fn changed(context: &Context, call: Call<'_>) -> Result<(), Failure> {
+async fn apply_change(context: &Context, call: Call<'_>) -> Result<(), Failure> {
     let status: ClusterStatus = context.client.json(call).await?;
     context.output.show(&status, show)
 }
@@ -214,7 +214,7 @@ pub(super) fn health(status: &ClusterStatus) -> Result<(), Failure> {
         nodes.map(|node| node.id.to_string()).collect::<Vec<_>>().join(", node ")
     };
     let down = named(|node| !node.alive);
-    let off = named(warnings::is_far_off);
+    let off = named(warnings::has_large_clock_skew);
     match (down.is_empty(), off.is_empty()) {
         (false, _) => Err(Failure::Unhealthy(format!(
             "No response from node {down}. Restart each affected node or check its network."
@@ -228,7 +228,7 @@ pub(super) fn health(status: &ClusterStatus) -> Result<(), Failure> {
 
 fn show(status: &ClusterStatus) -> String {
     let leader = number(status.leader_id);
-    let nodes = standing(status);
+    let nodes = status_table(status);
     let waits: Vec<String> = status.change_waits_for.iter().map(u64::to_string).collect();
     let waits = match waits.is_empty() {
         true => String::new(),
@@ -253,7 +253,7 @@ fn is_newer(version: &str, than: &str) -> bool {
     parts(version) > parts(than)
 }
 
-fn standing(status: &ClusterStatus) -> String {
+fn status_table(status: &ClusterStatus) -> String {
     table(
         &["NODE", "ADDRESS", "ROLE", "STATE", "APPLIED", "MATCHED", "VERSION"],
         status.nodes.iter().map(|node| {

@@ -9,7 +9,7 @@ use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, table};
 use clap::Subcommand;
-use sections::{Change, Entries, Part};
+use sections::{Change, ConfigSection, Entries};
 use serde_json::{Map, Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl ConfigCommand {
                 let all: Value = context.client.json(Call::get(&["config", "history"])).await?;
                 context.output.show(&all, |all| {
                     let rows = all["history"].as_array().into_iter().flatten().map(|change| {
-                        let what = change["changes"].as_array().into_iter().flatten().map(named);
+                        let what = change["changes"].as_array().into_iter().flatten().map(change_label);
                         [
                             cell(&change["version"]),
                             cell(&change["at"]),
@@ -72,9 +72,9 @@ impl ConfigCommand {
             }
             ConfigCommand::Export => {
                 let mut all: Value = context.client.json(omissions::request()).await?;
-                for part in Part::ALL {
-                    let mut entries = part.now(&context.client).await?;
-                    if part == Part::Teams {
+                for part in ConfigSection::ALL {
+                    let mut entries = part.fetch_current(&context.client).await?;
+                    if part == ConfigSection::Teams {
                         entries.values_mut().for_each(|team| access::add_empty_values(part, team));
                     }
                     all[part.section()] = json!(entries);
@@ -82,7 +82,7 @@ impl ConfigCommand {
                 let pools = context.client.json(Call::get(&["pools"]).query("stale", Some("true"))).await?;
                 all["limits_in_effect"] = omissions::limits_in_effect(&pools);
                 all["not_included"] = json!(omissions::NOT_INCLUDED);
-                context.output.show(&all, written)
+                context.output.show(&all, to_toml)
             }
             ConfigCommand::Diff { file } => {
                 let changed = apply(context, &file, true).await?;
@@ -95,7 +95,7 @@ impl ConfigCommand {
             ConfigCommand::Rollback { version, dry_run } => {
                 let body = json!({ "to": version, "dry_run": dry_run });
                 let changed: Value = context.client.json(Call::post(&["config", "rollback"], &body)).await?;
-                context.output.show(&changed, shown)
+                context.output.show(&changed, render_changes)
             }
         }
     }
@@ -110,7 +110,7 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, F
     } else {
         std::fs::read(file).map_err(|error| unreadable(error.to_string()))?
     };
-    let text = crate::sheet::decoded(&bytes).map_err(unreadable)?;
+    let text = crate::sheet::decode(&bytes).map_err(unreadable)?;
     let invalid = |why: String| {
         Failure::Refused(format!("Invalid settings in {}: {}.", file.display(), why.trim_end().trim_end_matches('.')))
     };
@@ -118,15 +118,15 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, F
     let client = &context.client;
     let mut changes = Vec::new();
     for (part, entries) in &wanted.parts {
-        changes.extend(part.changes(&part.now(client).await?, Some(entries)));
+        changes.extend(part.changes(&part.fetch_current(client).await?, Some(entries)));
     }
-    changes.sort_by_key(Change::ends_profile);
+    changes.sort_by_key(Change::deletes_profile);
     let before: Value = client.json(Call::get(&["config"])).await?;
     let body = json!({ "models": wanted.models, "aliases": wanted.aliases, "dry_run": dry_run });
     let mut changed: Value = client.json(Call::put(&["config"], &body)).await?;
     if !dry_run {
         let has_models = changed["changes"].as_array().is_some_and(|changes| !changes.is_empty());
-        make(context, &changes, before["version"].as_u64().filter(|_| has_models)).await?;
+        apply_changes(context, &changes, before["version"].as_u64().filter(|_| has_models)).await?;
         // The changes are in effect, so a failure to look up this hint must not fail the command.
         if let Ok(after) = client.json::<Value>(omissions::request()).await {
             changed["missing_keys"] = omissions::missing_keys(&text, &after).into();
@@ -139,18 +139,18 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, F
     if let Some(all) = changed["changes"].as_array_mut() {
         all.extend(others);
     }
-    context.output.show(&changed, shown)?;
+    context.output.show(&changed, render_changes)?;
     Ok(changed)
 }
 
 /// Applies changes in order. If a change is rejected, rolls back the earlier changes, including the file's models.
-async fn make(context: &Context, changes: &[Change], models_before: Option<u64>) -> Result<(), Failure> {
+async fn apply_changes(context: &Context, changes: &[Change], models_before: Option<u64>) -> Result<(), Failure> {
     for (place, change) in changes.iter().enumerate() {
-        let Err(refused) = change.make(&context.client).await else { continue };
+        let Err(refused) = change.apply(&context.client).await else { continue };
         let mut left = Vec::new();
         // The rejected change may have been partially applied.
         for made in changes[..=place].iter().rev() {
-            if made.clone().undone().make(&context.client).await.is_err() && made.name != change.name {
+            if made.clone().invert().apply(&context.client).await.is_err() && made.name != change.name {
                 left.push(format!("{} {}", made.part.section(), made.name));
             }
         }
@@ -175,15 +175,15 @@ async fn make(context: &Context, changes: &[Change], models_before: Option<u64>)
 
 /// The desired state that a file describes.
 #[derive(Debug, Default, PartialEq)]
-struct Wanted {
+struct DesiredState {
     models: Map<String, Value>,
     aliases: Map<String, Value>,
     /// The sections that are present in the file.
-    parts: Vec<(Part, Entries)>,
+    parts: Vec<(ConfigSection, Entries)>,
 }
 
 /// Parses a file. Sections other than those read here are specific to one node.
-fn read(text: &str) -> Result<Wanted, String> {
+fn read(text: &str) -> Result<DesiredState, String> {
     let mut all: Map<String, Value> = toml::from_str(text.trim_start_matches('\u{feff}'))
         .map_err(|error| gateway_config::redact::text(&error.to_string()))?;
     let table = |value: Option<Value>, name: &str| match value {
@@ -195,7 +195,7 @@ fn read(text: &str) -> Result<Wanted, String> {
     let mut provider = table(all.remove("provider"), "provider")?;
     let models = table(provider.remove("local"), "provider.local")?;
     let mut parts = Vec::new();
-    for part in Part::ALL {
+    for part in ConfigSection::ALL {
         if let Some(section) = all.remove(part.section()) {
             let entries = serde_json::from_value(section);
             parts.push((part, entries.map_err(|_| format!("each entry in `{}` must be a table", part.section()))?));
@@ -203,7 +203,7 @@ fn read(text: &str) -> Result<Wanted, String> {
     }
     let others = all.keys().chain(provider.keys()).cloned().collect::<Vec<_>>();
     match others.is_empty() {
-        true => Ok(Wanted { models, aliases, parts }),
+        true => Ok(DesiredState { models, aliases, parts }),
         false => Err(format!(
             "`{}` can only be set in a node's configuration file. This command accepts only the sections that \
              `gateway config export` writes",
@@ -213,7 +213,7 @@ fn read(text: &str) -> Result<Wanted, String> {
 }
 
 /// Formats all settings that admins added as a TOML file.
-fn written(all: &Value) -> String {
+fn to_toml(all: &Value) -> String {
     let models = all["models"].as_object().cloned().unwrap_or_default();
     let aliases = all["aliases"].as_object().cloned().unwrap_or_default();
     let mut file = Map::new();
@@ -223,7 +223,7 @@ fn written(all: &Value) -> String {
     if !aliases.is_empty() {
         file.insert("aliases".to_owned(), aliases.into());
     }
-    for part in Part::ALL {
+    for part in ConfigSection::ALL {
         if let Some(entries) = all[part.section()].as_object().filter(|entries| !entries.is_empty()) {
             file.insert(part.section().to_owned(), entries.clone().into());
         }
@@ -236,7 +236,7 @@ fn written(all: &Value) -> String {
     )
 }
 
-fn named(change: &Value) -> String {
+fn change_label(change: &Value) -> String {
     let (kind, name) = match (change.get("alias"), change["kind"].as_str()) {
         (Some(alias), _) => ("alias ".to_owned(), alias),
         // These types keep their former names in JSON.
@@ -253,14 +253,14 @@ fn named(change: &Value) -> String {
     format!("{kind}{} {how}", cell(name))
 }
 
-fn shown(changed: &Value) -> String {
+fn render_changes(changed: &Value) -> String {
     let changes = changed["changes"].as_array().cloned().unwrap_or_default();
     if changes.is_empty() {
         return "No changes.".to_owned();
     }
     let mut lines = Vec::new();
     for change in &changes {
-        lines.push(named(change));
+        lines.push(change_label(change));
         let table = |side: &str| change[side].as_object().cloned().unwrap_or_default();
         let before = table("before");
         let after = table("after");
@@ -285,7 +285,7 @@ fn shown(changed: &Value) -> String {
         lines.push(format!(
             "Warning: the export omitted the provider API key for \"{owner}\", and this cluster has none for it. \
              Set it with `gateway model target key set {}`.",
-            store::format::word(owner)
+            store::format::shell_quote(owner)
         ));
     }
     format!("{}\n\n{end}", lines.join("\n"))
@@ -299,7 +299,7 @@ mod tests {
     fn an_export_round_trips_and_node_sections_are_reported() {
         let models = json!({ "gpt-5.1": { "base_url": "http://a/v1", "targets": [{ "name": "east", "weight": 2 }] } });
         let all = json!({ "version": 7, "models": models, "aliases": { "best": "gpt-5.1" }, "teams": { "search": { "rps": 5 } } });
-        let text = written(&all);
+        let text = to_toml(&all);
         let wanted = read(&text).unwrap();
         assert_eq!(
             (Value::Object(wanted.models), &wanted.aliases["best"]),
@@ -307,7 +307,7 @@ mod tests {
             "{text}"
         );
         assert_eq!(wanted.parts[0].1["search"]["rps"], 5);
-        assert_eq!(read(&written(&json!({ "version": 0 }))).unwrap(), Wanted::default());
+        assert_eq!(read(&to_toml(&json!({ "version": 0 }))).unwrap(), DesiredState::default());
         assert!(
             read("[node]\nid = 1\n").unwrap_err().contains("`node` can only be set in a node's configuration file")
         );

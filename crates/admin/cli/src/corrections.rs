@@ -9,11 +9,11 @@ use base::format::signed_money;
 use serde_json::Value;
 use std::time::Duration;
 
-const HEAD: [&str; 6] = ["MONTH", "REQUESTS", "BEFORE", "AFTER", "DIFFERENCE", "RECORDED IN"];
-const AGAIN: Duration = Duration::from_millis(250);
-/// The number of polls between progress messages. Waiting stops after `STILL_MAX` polls without progress.
-const TOLD_EVERY: u32 = 20;
-const STILL_MAX: u32 = 240;
+const HEADINGS: [&str; 6] = ["MONTH", "REQUESTS", "BEFORE", "AFTER", "DIFFERENCE", "RECORDED IN"];
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of polls between progress messages. Waiting stops after `STALLED_POLLS_MAX` polls without progress.
+const POLLS_PER_MESSAGE: u32 = 20;
+const STALLED_POLLS_MAX: u32 = 240;
 
 fn entries<'a>(of: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
     of[name].as_array().into_iter().flatten()
@@ -31,7 +31,7 @@ fn cells(month: &Value) -> [String; 6] {
 pub(super) fn months(correction: &Value) -> String {
     match entries(correction, "months").next() {
         None => "No past requests are affected.".to_owned(),
-        Some(_) => table(&HEAD, entries(correction, "months").map(cells)),
+        Some(_) => table(&HEADINGS, entries(correction, "months").map(cells)),
     }
 }
 
@@ -52,24 +52,25 @@ pub(super) fn preview(preview: &Value) -> String {
 
 /// Waits until a correction has processed all requests. Returns `None` if completion cannot be confirmed, in which case
 /// the correction continues in the background.
-pub(super) async fn follow(context: &Context, id: &Value) -> Result<Option<Value>, Failure> {
+pub(super) async fn wait_for_completion(context: &Context, id: &Value) -> Result<Option<Value>, Failure> {
     let mut last = Value::Null;
     let mut still = 0;
     for look in 1.. {
         let Ok(all) = context.client.json::<Value>(Call::get(&["usage", "corrections"])).await else { break };
-        let Some(one) = entries(&all, "corrections").find(|one| one["id"] == *id).filter(|_| still < STILL_MAX) else {
+        let Some(one) = entries(&all, "corrections").find(|one| one["id"] == *id).filter(|_| still < STALLED_POLLS_MAX)
+        else {
             break;
         };
         if one["done"] == true {
             return Ok(Some(one.clone()));
         }
         still = if std::mem::replace(&mut last, one["has_come_to"].clone()) == last { still + 1 } else { 0 };
-        if look % TOLD_EVERY == 0 {
-            context.output.say(&format!("Recalculating past costs (now at {})...", cell(&last)))?;
+        if look % POLLS_PER_MESSAGE == 0 {
+            context.output.progress(&format!("Recalculating past costs (now at {})...", cell(&last)))?;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    context.output.say(
+    context.output.progress(
         "The price is set. Past costs are being recalculated in the background. Run `gateway usage \
               corrections` to see the progress.",
     )?;
@@ -97,6 +98,6 @@ pub(super) async fn list(context: &Context) -> Result<(), Failure> {
             || "No months are closed.".to_owned(),
             |month| format!("All months through {month} are closed."),
         );
-        format!("{}\n\n{closed}{running}", table(&[&["TIME", "CHANGED BY", "MODEL"], &HEAD[..]].concat(), rows))
+        format!("{}\n\n{closed}{running}", table(&[&["TIME", "CHANGED BY", "MODEL"], &HEADINGS[..]].concat(), rows))
     })
 }

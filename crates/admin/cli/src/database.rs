@@ -2,7 +2,7 @@
 
 use super::Context;
 use super::client::Call;
-use super::failure::{Failure, sentence};
+use super::failure::{Failure, ensure_period};
 use super::output::{cell, pairs, table};
 use base::clock::{boot, boot_us};
 use base::format::{count, plural};
@@ -11,10 +11,10 @@ use config_loader::FileArgs;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::db::{Database, Moved, Mover, NotMoved, Progress};
+use store::db::{CopySummary, Database, DatabaseTransfer, Progress, TransferError};
 
 /// The interval at which changes are copied and the nodes are polled for the database that they use.
-const FOLLOW_EVERY: Duration = Duration::from_millis(500);
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DatabaseCommand {
@@ -63,7 +63,7 @@ impl MoveArgs {
             Some(from) => address(&from)?,
             None => {
                 let loaded = self.node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
-                let dir = raft::recovery::Place::of(&loaded.config.raft).data_dir;
+                let dir = raft::recovery::NodeLocation::from_config(&loaded.config.raft).data_dir;
                 config_loader::database_address(&loaded.config.api, &dir)
                     .map_err(|error| Failure::Usage(error.to_string()))?
             }
@@ -75,31 +75,36 @@ impl MoveArgs {
             );
             return Err(Failure::Refused(why));
         }
-        let from = opened(&from).await?;
-        let to = opened(&to).await?;
-        let from_id = from.id().await.map_err(|error| unhealthy(&error))?;
+        let from = open_database(&from).await?;
+        let to = open_database(&to).await?;
+        let from_id = from.id().await.map_err(|error| unhealthy_error(&error))?;
         let name = to.name().to_owned();
-        let mover = Mover::begin(from, to).await.map_err(refused)?;
+        let mover = DatabaseTransfer::start(from, to).await.map_err(to_failure)?;
         let mut moved = copy(context, &mover).await?;
         let shown = json!({ "to": name, "rows": moved.rows });
         context.output.show(&shown, |_| text(&name, &moved))?;
         if self.once {
             return Ok(());
         }
-        context.output.say(&format!(
+        context.output.progress(&format!(
             "\nNext, switch the nodes one at a time: set `identity.database_url` and restart the node.\n\
              This command keeps copying new changes, and exits when all nodes use {name}."
         ))?;
-        self::follow(context, &mover, &mut moved, &from_id).await
+        self::sync_until_cutover(context, &mover, &mut moved, &from_id).await
     }
 }
 
 /// Copies changes until no node uses the old database.
-async fn follow(context: &Context, mover: &Mover, moved: &mut Moved, from: &str) -> Result<(), Failure> {
+async fn sync_until_cutover(
+    context: &Context,
+    mover: &DatabaseTransfer,
+    moved: &mut CopySummary,
+    from: &str,
+) -> Result<(), Failure> {
     let mut carried: usize = 0;
     let mut told = Vec::new();
     loop {
-        carried += mover.follow(&mut moved.followed).await.map_err(refused)?;
+        carried += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
         let nodes: Option<Value> = context.client.json(Call::get(&["database"])).await.ok();
         // A starting node may not respond or may not know its peers yet, so it could be using either database.
         let nodes = nodes.and_then(|all| all["nodes"].as_array().cloned()).unwrap_or_default();
@@ -108,22 +113,22 @@ async fn follow(context: &Context, mover: &Mover, moved: &mut Moved, from: &str)
         let knows_all = !nodes.is_empty() && nodes.iter().all(|node| node["id"].is_string());
         if knows_all && left.is_empty() {
             // Copy anything that the last node wrote while it was stopping.
-            carried += mover.follow(&mut moved.followed).await.map_err(refused)?;
-            return context.output.say(&format!(
+            carried += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
+            return context.output.progress(&format!(
                 "All nodes use the new database. Copied {} after the initial copy. \
                  The old database still has its data.",
                 plural(carried as u64, "change")
             ));
         }
         if knows_all && left != told {
-            context.output.say(&format!("Still using the old database: node {}", left.join(", ")))?;
+            context.output.progress(&format!("Still using the old database: node {}", left.join(", ")))?;
             told = left;
         }
-        tokio::time::sleep(FOLLOW_EVERY).await;
+        tokio::time::sleep(SYNC_INTERVAL).await;
     }
 }
 
-async fn copy(context: &Context, mover: &Mover) -> Result<Moved, Failure> {
+async fn copy(context: &Context, mover: &DatabaseTransfer) -> Result<CopySummary, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new(0) } else { ProgressBar::hidden() };
     // An invalid template only affects the appearance.
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} usage records  {elapsed} (eta {eta})  {msg}");
@@ -134,13 +139,13 @@ async fn copy(context: &Context, mover: &Mover) -> Result<Moved, Failure> {
         bar.set_message(progress.table);
     };
     let began_us = boot_us();
-    let moved = mover.copy(tell).await.map_err(refused);
+    let moved = mover.copy(tell).await.map_err(to_failure);
     bar.finish_and_clear();
     tracing::debug!(took_us = boot_us() - began_us, at = ?boot(), "finished copying the rows");
     moved
 }
 
-fn text(name: &str, moved: &Moved) -> String {
+fn text(name: &str, moved: &CopySummary) -> String {
     let shown = [
         ("teams", "teams"),
         ("users", "users"),
@@ -157,24 +162,24 @@ fn text(name: &str, moved: &Moved) -> String {
 /// Resolves a database URL, given directly or through an environment variable.
 fn address(text: &str) -> Result<String, Failure> {
     let secret = gateway_config::Secret::new(text.to_owned());
-    secret.reveal_address().map_err(|error| Failure::Usage(sentence(&format!("Invalid database URL: {error}"))))
+    secret.reveal_address().map_err(|error| Failure::Usage(ensure_period(&format!("Invalid database URL: {error}"))))
 }
 
-async fn opened(address: &str) -> Result<Database, Failure> {
-    let database = Database::open(address).await.map_err(|error| unhealthy(&error))?;
-    database.prepare().await.map_err(|error| unhealthy(&error))?;
+async fn open_database(address: &str) -> Result<Database, Failure> {
+    let database = Database::open(address).await.map_err(|error| unhealthy_error(&error))?;
+    database.prepare().await.map_err(|error| unhealthy_error(&error))?;
     Ok(database)
 }
 
-fn unhealthy(error: &dyn std::error::Error) -> Failure {
-    Failure::Unhealthy(sentence(&format!("Could not access the database: {error}")))
+fn unhealthy_error(error: &dyn std::error::Error) -> Failure {
+    Failure::Unhealthy(ensure_period(&format!("Could not access the database: {error}")))
 }
 
-fn refused(why: NotMoved) -> Failure {
+fn to_failure(why: TransferError) -> Failure {
     match why {
-        NotMoved::Database(error) => Failure::Unhealthy(format!(
+        TransferError::Database(error) => Failure::Unhealthy(format!(
             "The migration was interrupted by a database error ({error}). Run the command again to resume."
         )),
-        why => Failure::Refused(sentence(&format!("Could not migrate the database: {why}"))),
+        why => Failure::Refused(ensure_period(&format!("Could not migrate the database: {why}"))),
     }
 }

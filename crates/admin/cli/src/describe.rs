@@ -8,20 +8,23 @@ use store::identity::{LIMITS, quota_rows};
 use store::priority_names;
 
 /// The fields that are shown first, in this order. The other fields follow in name order.
-const FIRST: [&str; 10] =
+const LEADING_FIELDS: [&str; 10] =
     ["name", "id", "prefix", "email", "role", "user", "team", "tier", "priority", "priority_ceiling"];
 /// The ID fields that are hidden because the corresponding name is shown.
-const IDS: [&str; 2] = ["user_id", "team_id"];
+const HIDDEN_ID_FIELDS: [&str; 2] = ["user_id", "team_id"];
 
 /// Formats all fields of a key, user or team, except unset limits. The key's secret is never shown.
-pub(super) fn described(shown: &Value) -> String {
+pub(super) fn render_fields(shown: &Value) -> String {
     let empty = Map::new();
     let fields = shown.as_object().unwrap_or(&empty).iter();
     let fields = fields.filter(|(name, value)| {
-        !["key", "notes"].contains(&name.as_str()) && !IDS.contains(&name.as_str()) && !is_no_limit(name, value)
+        !["key", "notes"].contains(&name.as_str())
+            && !HIDDEN_ID_FIELDS.contains(&name.as_str())
+            && !is_unlimited(name, value)
     });
     let mut fields: Vec<_> = fields.collect();
-    fields.sort_by_key(|(name, _)| FIRST.iter().position(|first| first == name).unwrap_or(FIRST.len()));
+    fields
+        .sort_by_key(|(name, _)| LEADING_FIELDS.iter().position(|first| first == name).unwrap_or(LEADING_FIELDS.len()));
     let fields: Vec<_> = fields.into_iter().map(|(name, value)| (label(name), amount(name, value))).collect();
     pairs(fields.iter().map(|(name, value)| (name.as_str(), value.clone())))
 }
@@ -32,14 +35,14 @@ pub(super) fn label(name: &str) -> String {
 }
 
 /// Returns whether a field's value means "no limit". A priority of 0 is a meaningful value.
-fn is_no_limit(name: &str, value: &Value) -> bool {
+fn is_unlimited(name: &str, value: &Value) -> bool {
     value.as_u64() == Some(0) && !name.starts_with("priority")
 }
 
 /// Formats a field's value, with amounts in dollars and priorities with their names.
 pub(super) fn amount(name: &str, value: &Value) -> String {
     match value.as_u64() {
-        Some(priority) if name.starts_with("priority") => priority_names::shown(priority),
+        Some(priority) if name.starts_with("priority") => priority_names::display(priority),
         Some(nano) if name.ends_with("nano_usd") => money(nano),
         None if name.ends_with("nano_usd") && value.is_i64() => signed_money(value.as_i64().unwrap_or(0)),
         Some(number) if LIMITS.iter().any(|limit| limit.name == name) => base::format::count(number),
@@ -48,7 +51,7 @@ pub(super) fn amount(name: &str, value: &Value) -> String {
 }
 
 /// Returns the suffix for the name of a quota that applies only to some models.
-pub(super) fn for_models(quota: &Value) -> String {
+pub(super) fn models_suffix(quota: &Value) -> String {
     if quota["models"].is_array() { format!(" for {}", cell(&quota["models"])) } else { String::new() }
 }
 
@@ -80,7 +83,7 @@ mod tests {
         let user = json!({ "budget_nano_usd": 1_500_000_000, "email": "a@b.c", "id": "0a", "name": "ann", "rps": 0,
             "team": "core", "team_id": "0b", "key": "tok_x" });
         assert_eq!(
-            described(&user),
+            render_fields(&user),
             "name        ann\nid          0a\nemail       a@b.c\nteam        core\nbudget_usd  $1.50"
         );
     }
@@ -89,7 +92,7 @@ mod tests {
     fn a_priority_is_shown_with_its_first_name() {
         let key = json!({ "name": "app", "priority": 0, "priority_ceiling": 0, "rps": 0 });
         assert_eq!(
-            described(&key),
+            render_fields(&key),
             "name              app\npriority          0 critical\npriority_ceiling  0 critical"
         );
     }

@@ -1,6 +1,6 @@
 //! Tests that keep the manual and the examples in `--help` in step with the command tree.
 
-use crate::help::{self, GROUPS, MOVED, child_path};
+use crate::help::{self, GROUPS, MOVED_COMMANDS, child_path};
 use clap::{Arg, Command};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 
 /// Returns the command tree with global options propagated to every command.
-fn built() -> Command {
+fn command_tree() -> Command {
     let mut root = help::command().disable_help_subcommand(true);
     root.build();
     root
 }
 
-fn visible(command: &Command) -> impl Iterator<Item = &Command> {
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|child| !child.is_hide_set())
 }
 
@@ -69,7 +69,7 @@ fn check_names(root: &Command, words: &[String]) -> Result<(), String> {
             if arg.get_action().takes_values() && !option.contains('=') {
                 words.next();
             }
-        } else if let Some(child) = visible(command).find(|child| child.get_name() == word.as_str()) {
+        } else if let Some(child) = visible_subcommands(command).find(|child| child.get_name() == word.as_str()) {
             command = child;
         } else if command.get_name() == "preview" {
             check_names(root, &shlex::split(word).unwrap_or_default())?;
@@ -102,7 +102,7 @@ fn shell_blocks(page: &str) -> String {
 }
 
 /// Escapes text for a Markdown table cell or paragraph.
-fn escaped(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
     let outside_code = |(index, part): (usize, &str)| match index % 2 {
         0 => part.replace('<', "&lt;").replace('*', "\\*"),
@@ -112,8 +112,8 @@ fn escaped(text: &str) -> String {
 }
 
 /// Restores the final period that clap removes.
-fn sentence(text: &str) -> String {
-    if text.is_empty() { String::new() } else { crate::failure::sentence(&escaped(text)) }
+fn ensure_period(text: &str) -> String {
+    if text.is_empty() { String::new() } else { crate::failure::ensure_period(&escape_markdown(text)) }
 }
 
 fn option_row(arg: &Arg) -> String {
@@ -121,7 +121,7 @@ fn option_row(arg: &Arg) -> String {
     let names = arg.get_value_names().unwrap_or_default().iter().map(ToString::to_string);
     let value = if takes_value { names.collect::<Vec<_>>().join(" ") } else { String::new() };
     let name = arg.get_long().map_or_else(|| value.clone(), |long| format!("--{long} {value}"));
-    let mut parts = vec![sentence(&text(arg.get_long_help().or(arg.get_help())))];
+    let mut parts = vec![ensure_period(&text(arg.get_long_help().or(arg.get_help())))];
     if takes_value {
         let values = arg.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
         let values: Vec<String> = values.map(|value| format!("`{}`", value.get_name())).collect();
@@ -140,7 +140,7 @@ fn option_tables(command: &Command, is_root: bool) -> Vec<String> {
     let mut tables: Vec<(&str, Vec<String>)> = Vec::new();
     for arg in command.get_positionals().chain(command.get_arguments().filter(|arg| !arg.is_positional())) {
         let heading = if arg.is_positional() { "Arguments" } else { arg.get_help_heading().unwrap_or("Options") };
-        if arg.is_hide_set() || arg.get_long() == Some("help") || (heading == crate::GLOBAL) != is_root {
+        if arg.is_hide_set() || arg.get_long() == Some("help") || (heading == crate::GLOBAL_HEADING) != is_root {
             continue;
         }
         match tables.iter().position(|(known, _)| *known == heading) {
@@ -161,7 +161,7 @@ fn notes(command: &Command) -> Vec<String> {
             let language = if title.starts_with("Example") { "sh" } else { "text" };
             format!("{title}:\n\n```{language}\n{}\n```", body.replace("\n  ", "\n"))
         }
-        None => escaped(paragraph),
+        None => escape_markdown(paragraph),
     };
     text(command.get_after_help()).split("\n\n").filter(|part| !part.is_empty()).map(paragraph).collect()
 }
@@ -170,13 +170,13 @@ fn notes(command: &Command) -> Vec<String> {
 fn add_sections(blocks: &mut Vec<String>, command: &Command, path: &str) {
     let level = if path.contains(' ') { "###" } else { "##" };
     blocks.push(format!("{level} gateway {path}"));
-    blocks.extend(text(command.get_long_about().or(command.get_about())).split("\n\n").map(sentence));
+    blocks.extend(text(command.get_long_about().or(command.get_about())).split("\n\n").map(ensure_period));
     if !command.has_subcommands() || !command.is_subcommand_required_set() {
         blocks.push(format!("```text\n{}\n```", command.clone().render_usage()));
     }
     blocks.extend(option_tables(command, false));
     blocks.extend(notes(command));
-    for child in visible(command) {
+    for child in visible_subcommands(command) {
         add_sections(blocks, child, &child_path(path, child.get_name()));
     }
 }
@@ -191,9 +191,9 @@ struct OldNames {
 
 impl OldNames {
     fn collect(&mut self, parent: &Command, path: &str, old_path: &str) {
-        for command in visible(parent) {
+        for command in visible_subcommands(parent) {
             let path = child_path(path, command.get_name());
-            let moved = MOVED.iter().filter(|(_, new)| *new == path).map(|(old, _)| (*old).to_owned());
+            let moved = MOVED_COMMANDS.iter().filter(|(_, new)| *new == path).map(|(old, _)| (*old).to_owned());
             let old: Vec<String> =
                 moved.chain(command.get_all_aliases().map(|old| child_path(old_path, old))).collect();
             self.commands.extend(old.iter().map(|old| (old.clone(), path.clone())));
@@ -224,7 +224,7 @@ impl OldNames {
 }
 
 fn reference_page() -> String {
-    let root = built();
+    let root = command_tree();
     let group = |names: &'static [&'static str]| names.iter().map(|name| root.find_subcommand(*name).unwrap());
     let mut blocks = vec![
         "# CLI reference".to_owned(),
@@ -236,7 +236,7 @@ fn reference_page() -> String {
     for &(title, names) in GROUPS {
         let rows = group(names).map(|command| {
             let name = command.get_name();
-            format!("| [`{name}`](#gateway-{name}) | {} |", sentence(&text(command.get_about())))
+            format!("| [`{name}`](#gateway-{name}) | {} |", ensure_period(&text(command.get_about())))
         });
         blocks.push(format!("| {title} | Description |\n|---|---|\n{}", rows.collect::<Vec<_>>().join("\n")));
     }
@@ -270,12 +270,12 @@ fn the_cli_reference_matches_the_command_tree() {
 
 #[test]
 fn every_example_in_the_help_parses_and_uses_current_names() {
-    let root = built();
+    let root = command_tree();
     let mut parser = help::command();
     let mut examples = Vec::new();
     let mut open = vec![&root];
     while let Some(command) = open.pop() {
-        open.extend(visible(command));
+        open.extend(visible_subcommands(command));
         examples.extend(command_lines(&text(command.get_after_long_help().or(command.get_after_help()))));
     }
     assert!(examples.len() > 30, "found only {} examples", examples.len());
@@ -289,7 +289,7 @@ fn every_example_in_the_help_parses_and_uses_current_names() {
 
 #[test]
 fn the_manual_uses_only_current_commands_and_options() {
-    let root = built();
+    let root = command_tree();
     let mut problems = Vec::new();
     for path in markdown_files(&Path::new(ROOT).join("docs")).into_iter().chain([Path::new(ROOT).join("README.md")]) {
         for words in command_lines(&shell_blocks(&std::fs::read_to_string(&path).unwrap())) {
@@ -303,7 +303,7 @@ fn the_manual_uses_only_current_commands_and_options() {
 
 #[test]
 fn the_check_reads_shell_syntax_and_rejects_old_names() {
-    let root = built();
+    let root = command_tree();
     let check = |script: &str| check_names(&root, &command_lines(script)[0]);
     for script in [
         "gateway model create \"$NAME\" \\\n  --tpm=2M --base-url $(cat url | head --lines 1) # it's --old",

@@ -6,7 +6,7 @@
 use super::Context;
 use super::client::{Call, Client};
 use super::failure::Failure;
-use super::output::{cell, plain, table, time_text};
+use super::output::{cell, sanitize, table, time_text};
 use admin::{Finding, merge_reports};
 use clap::Args;
 use serde::Deserialize;
@@ -19,7 +19,7 @@ const REJECTIONS_EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Args)]
 #[command(after_help = REJECTIONS_EXAMPLES)]
-pub(super) struct RefusalsArgs {
+pub(super) struct RejectionsArgs {
     /// Request ID to look up, from the `x-request-id` response header.
     #[arg(value_name = "REQUEST")]
     id: Option<String>,
@@ -36,7 +36,7 @@ pub(super) struct RefusalsArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct AuditArgs {
-    /// Number of entries to show.
+    /// Number of audit log entries to show.
     #[arg(long, value_name = "N", default_value_t = 50)]
     last: usize,
 }
@@ -50,7 +50,7 @@ struct Findings {
 
 /// Returns the active issues that the endpoints report, most severe first.
 pub(super) async fn findings(context: &Context) -> Result<Vec<Finding>, Failure> {
-    let clients: Vec<Client> = context.client.each().collect();
+    let clients: Vec<Client> = context.client.per_endpoint().collect();
     let asked = clients.iter().map(|client| client.json::<Findings>(Call::get(&["doctor"])));
     let answers = futures_util::future::join_all(asked).await;
     if let Some(Err(failure)) = answers.iter().find(|answer| matches!(answer, Err(Failure::NotAllowed(_)))) {
@@ -70,7 +70,7 @@ pub(super) async fn findings(context: &Context) -> Result<Vec<Finding>, Failure>
             Err(failure) => all.push(Finding {
                 kind: "node_unreachable".to_owned(),
                 severity: "critical".to_owned(),
-                what: format!("The node at {} could not be checked. {failure}", client.shown()),
+                what: format!("The node at {} could not be checked. {failure}", client.display_endpoints()),
                 hits: "Requests to this address may fail.".to_owned(),
                 next: "Start the node, or check the network connection to it.".to_owned(),
                 ..Finding::default()
@@ -84,7 +84,7 @@ pub(super) async fn findings(context: &Context) -> Result<Vec<Finding>, Failure>
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let all = findings(context).await?;
     let notes = if context.output.is_table() { notes(context).await } else { String::new() };
-    context.output.show(&all, |all| format!("{}{notes}", described(all)))?;
+    context.output.show(&all, |all| format!("{}{notes}", render_findings(all)))?;
     match all.len() {
         0 => Ok(()),
         1 => Err(Failure::Unhealthy("Found 1 active issue.".to_owned())),
@@ -116,24 +116,24 @@ async fn notes(context: &Context) -> String {
     .collect()
 }
 
-fn described(all: &[Finding]) -> String {
+fn render_findings(all: &[Finding]) -> String {
     if all.is_empty() {
         return "No active issues.".to_owned();
     }
     let texts = all.iter().map(|finding| {
         let Finding { kind, severity, since, what, hits, next, .. } = finding;
         let since = if since.is_empty() { String::new() } else { format!(", since {}", time_text(since)) };
-        let what = plain(what);
-        let hits = plain(hits);
-        let next = plain(next);
+        let what = sanitize(what);
+        let hits = sanitize(hits);
+        let next = sanitize(next);
         format!("{severity}  {kind}{since}\n  {what}\n  Impact: {hits}\n  Next step: {next}")
     });
     texts.collect::<Vec<_>>().join("\n\n")
 }
 
-impl RefusalsArgs {
+impl RejectionsArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let clients: Vec<Client> = context.client.each().collect();
+        let clients: Vec<Client> = context.client.per_endpoint().collect();
         let asked = clients.iter().map(|client| {
             let call = Call::get(&["refusals"]).query("id", self.id.clone()).query("key", self.key.clone());
             client.json::<Value>(
@@ -181,7 +181,7 @@ impl AuditArgs {
         all.truncate(self.last);
         context.output.show(&all, |all| {
             let rows = all.iter().map(|row| {
-                let detail = Value::from(console::change_in_words(&row["detail"]));
+                let detail = Value::from(console::describe_change(&row["detail"]));
                 [&row["at"], &row["actor"], &row["action"], row.get("name").unwrap_or(&row["target_name"]), &detail]
                     .map(cell)
             });
@@ -207,6 +207,6 @@ mod tests {
         };
         let text = "critical  database_down, since 2026-12-21 08:00:00 UTC\n  the database does not answer\n  \
                     Impact: new keys\n  Next step: start it";
-        assert_eq!(described(&[finding]), text);
+        assert_eq!(render_findings(&[finding]), text);
     }
 }

@@ -5,7 +5,7 @@ use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, pairs, table, time_text};
 use super::pool;
-use admin::{EventPage, EventView, LedgerAt};
+use admin::{EventPage, EventView, PastLedgerView};
 use clap::Subcommand;
 use serde_json::Value;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use std::time::Duration;
 /// The maximum time that a request waits for new events.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The number of retries, `AGAIN` apart, when no endpoint responds. Another endpoint or a restarted node may respond.
-const TRIES: u32 = 30;
-const AGAIN: Duration = Duration::from_millis(500);
+/// The number of retries, `RETRY_DELAY` apart, when no endpoint responds. Another endpoint or a restarted node may respond.
+const RETRIES_MAX: u32 = 30;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The maximum number of characters of an operation's details in a table row.
 const DETAIL_CHARS: usize = 140;
@@ -26,8 +26,8 @@ pub(super) enum EventsCommand {
     /// JSON object per line.
     #[command(after_help = "Examples:\n  gateway events tail\n  gateway events tail --only set_pool --last 100 --once")]
     Tail {
-        /// Index of the first log entry to show. To continue where an earlier run stopped, pass the last index that it
-        /// printed plus one.
+        /// Index (sequence number) of the first event log entry to show. To continue an earlier run, add 1 to the last
+        /// index in that run's output.
         #[arg(long, value_name = "INDEX")]
         from: Option<u64>,
         /// Number of recent log entries to show before streaming new events.
@@ -43,8 +43,8 @@ pub(super) enum EventsCommand {
     /// Show the cluster state (limits, quotas, nodes and circuit breakers) as it was at an earlier point in time.
     #[command(after_help = "Examples:\n  gateway events at 2026-12-23T09:00:00Z")]
     At {
-        /// Time or log index, e.g. 2026-12-23T09:00:00Z or 1500. If you omit the time zone, the `quotas.time_zone`
-        /// setting is used.
+        /// Time or event log index (sequence number), e.g. 2026-12-23T09:00:00Z or 1500. If you omit the time zone, the
+        /// `quotas.time_zone` setting is used.
         #[arg(value_name = "TIME_OR_INDEX")]
         index: String,
     },
@@ -61,8 +61,8 @@ impl EventsCommand {
                 }
             }
             EventsCommand::At { index } => {
-                let ledger: LedgerAt = context.client.json(Call::get(&["events", &index])).await?;
-                context.output.show(&ledger, was)
+                let ledger: PastLedgerView = context.client.json(Call::get(&["events", &index])).await?;
+                context.output.show(&ledger, render_ledger)
             }
         }
     }
@@ -92,9 +92,9 @@ impl Tail<'_> {
                     }
                 }
                 // Resume from the same position on whichever node responds.
-                Err(Failure::Unreachable(_)) if self.from.is_some() && !once && failed < TRIES => {
+                Err(Failure::Unreachable(_)) if self.from.is_some() && !once && failed < RETRIES_MAX => {
                     failed += 1;
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(failure) => return Err(failure),
             }
@@ -126,8 +126,8 @@ impl Tail<'_> {
 fn line(event: &EventView, op: &Value) -> String {
     let time = event.time.as_deref().unwrap_or("-");
     let name = cell(&op["op"]) + if event.void { " (no effect)" } else { "" };
-    let fields = op.as_object().into_iter().flatten().filter(|(name, value)| *name != "op" && !is_nothing(value));
-    let fields: Vec<String> = fields.map(|(name, value)| format!("{name}={}", short(value))).collect();
+    let fields = op.as_object().into_iter().flatten().filter(|(name, value)| *name != "op" && !is_empty_value(value));
+    let fields: Vec<String> = fields.map(|(name, value)| format!("{name}={}", format_compact(value))).collect();
     let mut detail: String = fields.join(" ");
     if detail.chars().count() > DETAIL_CHARS {
         detail = detail.chars().take(DETAIL_CHARS).chain("...".chars()).collect();
@@ -135,29 +135,29 @@ fn line(event: &EventView, op: &Value) -> String {
     format!("{:<9} {time:<28} {name:<14} {detail}", event.index)
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Array(items) => items.is_empty(),
-        Value::Object(map) => map.values().all(is_nothing),
+        Value::Object(map) => map.values().all(is_empty_value),
         other => *other == 0 || *other == "",
     }
 }
 
 /// Formats a value without quotes or empty fields.
-fn short(value: &Value) -> String {
+fn format_compact(value: &Value) -> String {
     match value {
         Value::Object(map) => {
-            let fields = map.iter().filter(|(_, value)| !is_nothing(value));
-            let fields: Vec<String> = fields.map(|(name, value)| format!("{name}:{}", short(value))).collect();
+            let fields = map.iter().filter(|(_, value)| !is_empty_value(value));
+            let fields: Vec<String> = fields.map(|(name, value)| format!("{name}:{}", format_compact(value))).collect();
             format!("{{{}}}", fields.join(" "))
         }
-        Value::Array(items) => format!("[{}]", items.iter().map(short).collect::<Vec<_>>().join(" ")),
+        Value::Array(items) => format!("[{}]", items.iter().map(format_compact).collect::<Vec<_>>().join(" ")),
         other => cell(other),
     }
 }
 
-fn was(ledger: &LedgerAt) -> String {
+fn render_ledger(ledger: &PastLedgerView) -> String {
     let head = pairs([
         ("index", ledger.index.to_string()),
         ("digest", ledger.digest.clone()),

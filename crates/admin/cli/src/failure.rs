@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 /// The opening sentence for an unknown outcome. The gateway uses the same wording.
-const UNKNOWN: &str = "The change may or may not have been applied.";
+const UNKNOWN_OUTCOME: &str = "The change may or may not have been applied.";
 
 /// The advice after a change whose outcome is unknown.
 pub(super) const CHECK_FIRST: &str = "Check the current state before you try again.";
@@ -60,7 +60,7 @@ impl Failure {
 
     /// Reports a failed operation on a file, e.g. `Could not read "a.key": permission denied.`
     pub(super) fn file(verb: &str, path: &Path, cause: &dyn fmt::Display) -> Self {
-        Failure::Refused(sentence(&format!("Could not {verb} \"{}\": {cause}", path.display())))
+        Failure::Refused(ensure_period(&format!("Could not {verb} \"{}\": {cause}", path.display())))
     }
 
     /// Reports a successful response that does not have the expected form.
@@ -72,16 +72,16 @@ impl Failure {
     }
 
     /// Puts a sentence before the message, and keeps the exit code.
-    pub(super) fn prefixed(mut self, first: &str) -> Self {
+    pub(super) fn with_prefix(mut self, first: &str) -> Self {
         let message = format!("{first} {self}");
         *self.message_mut() = message;
         self
     }
 
     /// Puts a sentence after the message, and keeps the exit code.
-    pub(super) fn followed_by(mut self, last: &str) -> Self {
+    pub(super) fn with_suffix(mut self, last: &str) -> Self {
         let message = self.message_mut();
-        *message = format!("{} {last}", sentence(message));
+        *message = format!("{} {last}", ensure_period(message));
         self
     }
 
@@ -99,7 +99,7 @@ impl Failure {
     }
 
     /// Converts an error response to a failure.
-    pub(super) fn of_answer(status: u16, body: &str) -> Self {
+    pub(super) fn from_response(status: u16, body: &str) -> Self {
         let json: Value = serde_json::from_str(body).unwrap_or(Value::Null);
         let error = &json["error"];
         let said = error["message"].as_str().or_else(|| error.as_str()).unwrap_or_else(|| body.trim());
@@ -113,16 +113,16 @@ impl Failure {
             _ if status == 504 || ["outcome_unknown", "indeterminate"].contains(&code) => {
                 let has_advice = said.contains("before you try again");
                 let failure = Failure::OutcomeUnknown(said);
-                if has_advice { failure } else { failure.followed_by(CHECK_FIRST) }
+                if has_advice { failure } else { failure.with_suffix(CHECK_FIRST) }
             }
             503 if code == "busy" => Failure::Refused(said),
             503 if STORES.contains(&error["part"].as_str().unwrap_or_default()) => {
-                Failure::Unhealthy(said).followed_by("The nodes are still running. Run `gateway doctor` for details.")
+                Failure::Unhealthy(said).with_suffix("The nodes are still running. Run `gateway doctor` for details.")
             }
-            503 => Failure::NoQuorum(said).followed_by("Run `gateway cluster status` to see which nodes are up."),
+            503 => Failure::NoQuorum(said).with_suffix("Run `gateway cluster status` to see which nodes are up."),
             500.. if code == "internal" => Failure::Unhealthy(said),
             500.. => {
-                Failure::Unhealthy(said).followed_by(&format!("Check the gateway's log for details (HTTP {status})."))
+                Failure::Unhealthy(said).with_suffix(&format!("Check the gateway's log for details (HTTP {status})."))
             }
             _ => Failure::Refused(said),
         }
@@ -130,7 +130,7 @@ impl Failure {
 }
 
 /// Ends text with a period, unless it already ends like a sentence.
-pub(super) fn sentence(text: &str) -> String {
+pub(super) fn ensure_period(text: &str) -> String {
     if text.ends_with(['.', '?', '!']) { text.to_owned() } else { format!("{text}.") }
 }
 
@@ -144,8 +144,8 @@ impl fmt::Display for Failure {
             | Failure::NoQuorum(said)
             | Failure::Conflict(said)
             | Failure::NotAllowed(said) => f.write_str(said),
-            Failure::OutcomeUnknown(said) if said.contains(UNKNOWN) => f.write_str(said),
-            Failure::OutcomeUnknown(said) => write!(f, "{UNKNOWN} {said}"),
+            Failure::OutcomeUnknown(said) if said.contains(UNKNOWN_OUTCOME) => f.write_str(said),
+            Failure::OutcomeUnknown(said) => write!(f, "{UNKNOWN_OUTCOME} {said}"),
         }
     }
 }
@@ -159,7 +159,7 @@ mod tests {
         let envelope = r#"{"error":{"message":"no such key","type":"x","code":"y"}}"#;
         let codes = [(412, 6), (404, 1), (400, 1), (401, 7), (403, 7), (409, 6), (503, 5), (504, 8), (500, 3)];
         for (status, code) in codes {
-            let failure = Failure::of_answer(status, envelope);
+            let failure = Failure::from_response(status, envelope);
             assert_eq!(failure.exit_code(), code, "{status}");
             assert!(failure.to_string().contains("no such key"));
         }
@@ -167,7 +167,8 @@ mod tests {
 
     #[test]
     fn a_wrong_key_is_reported_as_invalid() {
-        let failure = Failure::of_answer(401, r#"{"error":{"message":"Send the admin key.","code":"unauthorized"}}"#);
+        let failure =
+            Failure::from_response(401, r#"{"error":{"message":"Send the admin key.","code":"unauthorized"}}"#);
         assert!(failure.to_string().starts_with("The gateway rejected the key as invalid."), "{failure}");
         assert_eq!(failure.exit_code(), 7);
     }
@@ -177,20 +178,21 @@ mod tests {
         let body = |code: &str, part: &str| {
             format!(r#"{{"error":{{"message":"{part} is not available, try again","code":"{code}","part":"{part}"}}}}"#)
         };
-        assert_eq!(Failure::of_answer(503, &body("unavailable", "the database")).exit_code(), 3);
-        assert_eq!(Failure::of_answer(503, &body("unavailable", "the ledger")).exit_code(), 5);
-        assert_eq!(Failure::of_answer(503, &body("busy", "")).exit_code(), 1);
+        assert_eq!(Failure::from_response(503, &body("unavailable", "the database")).exit_code(), 3);
+        assert_eq!(Failure::from_response(503, &body("unavailable", "the ledger")).exit_code(), 5);
+        assert_eq!(Failure::from_response(503, &body("busy", "")).exit_code(), 1);
     }
 
     #[test]
     fn an_unknown_outcome_is_never_folded_into_failure() {
-        let failure = Failure::of_answer(503, r#"{"error":{"message":"lost the leader","code":"outcome_unknown"}}"#);
+        let failure =
+            Failure::from_response(503, r#"{"error":{"message":"lost the leader","code":"outcome_unknown"}}"#);
         assert_eq!(failure.exit_code(), 8);
     }
 
     #[test]
     fn a_non_json_response_is_shown_verbatim() {
-        assert_eq!(Failure::of_answer(404, "not here\n"), Failure::Refused("not here".into()));
-        assert_eq!(Failure::of_answer(404, ""), Failure::Refused("The server returned status 404.".into()));
+        assert_eq!(Failure::from_response(404, "not here\n"), Failure::Refused("not here".into()));
+        assert_eq!(Failure::from_response(404, ""), Failure::Refused("The server returned status 404.".into()));
     }
 }

@@ -30,7 +30,7 @@ pub(super) enum FirewallCommand {
         /// Rule name, or `all` for every rule.
         rule: String,
     },
-    /// Undo the last change to the guardrail rules. Run it again to redo the change.
+    /// Undo the last change to the guardrail rules. Run the command again to redo the change.
     Undo,
     /// Test the guardrail rules against sample text. The text is not stored.
     #[command(after_help = "Examples:\n  \
@@ -51,8 +51,8 @@ pub(super) enum FirewallCommand {
     /// Enable coding agent mode for an API key, team or model. This mode prevents redaction from corrupting the files
     /// that an agent writes.
     ///
-    /// Requests are still scanned as usual. Text that the model generates is not redacted. In tool call arguments, the
-    /// gateway replaces placeholders with the original secrets, card numbers and national IDs, for every tool.
+    /// Requests are still scanned as usual. Text that the model generates is not redacted. When the model calls any
+    /// tool, the gateway restores redacted secrets, card numbers and national IDs in the call's arguments.
     CodingAgent {
         #[command(flatten)]
         scope: Scope,
@@ -116,20 +116,22 @@ impl FirewallCommand {
         match self {
             FirewallCommand::List => {
                 let rules: Value = client.json(Call::get(&["firewall"])).await?;
-                context.output.show(&rules, display::listed)
+                context.output.show(&rules, display::render_list)
             }
             FirewallCommand::Set(args) => set::run(context, *args).await,
             FirewallCommand::Delete { rule } => {
-                if rule == set::ALL {
-                    context
-                        .confirm("This deletes all custom guardrail rules and disables the built-in ones", set::ALL)?;
+                if rule == set::ALL_RULES {
+                    context.confirm(
+                        "This deletes all custom guardrail rules and disables the built-in ones",
+                        set::ALL_RULES,
+                    )?;
                 }
                 let left: Value = client.json(Call::delete(&["firewall", "rules", &rule])).await?;
-                context.output.show(&left, |left| display::removed(&rule, left))
+                context.output.show(&left, |left| display::render_removal(&rule, left))
             }
             FirewallCommand::Undo => {
                 let rules: Value = client.json(Call::post(&["firewall", "undo"], &json!({}))).await?;
-                context.output.show(&rules, display::listed)
+                context.output.show(&rules, display::render_list)
             }
             FirewallCommand::Test(args) => {
                 let TestArgs { text, scope, pattern } = *args;
@@ -138,7 +140,7 @@ impl FirewallCommand {
                     pattern.iter().map(|pattern| json!({ "name": "tried", "pattern": pattern })).collect();
                 let body = json!({ "text": text, "as": scope.text(), "rules": tried });
                 let found: Value = client.json(Call::post(&["firewall", "test"], &body)).await?;
-                context.output.show(&found, display::found)
+                context.output.show(&found, display::render_matches)
             }
             FirewallCommand::Stats { since, until, by } => {
                 let call =

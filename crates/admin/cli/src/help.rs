@@ -14,7 +14,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// The commands that moved under `gateway model`, as (old path, new path). The old paths are hidden commands.
-pub(super) const MOVED: &[(&str, &str)] = &[
+pub(super) const MOVED_COMMANDS: &[(&str, &str)] = &[
     ("alias", "model alias"),
     ("circuit", "model circuit"),
     ("pool", "model limits"),
@@ -25,7 +25,7 @@ pub(super) const MOVED: &[(&str, &str)] = &[
 ];
 
 /// The commands that call `Context::confirm`. Only their help shows `--yes` and `--confirm`.
-const PROMPTING: &[&str] = &[
+const PROMPTING_COMMANDS: &[&str] = &[
     "cluster fence",
     "cluster recover",
     "cluster remove",
@@ -53,11 +53,11 @@ pub(super) fn command() -> Command {
         .filter(|arg| matches!(arg.get_long(), Some("yes" | "confirm")))
         .map(|arg| arg.clone().hide(false).help_heading("Confirmation"))
         .collect();
-    let roles = admin::roles_of_routes();
+    let roles = admin::route_roles();
     let template = template(&root);
     let complete = |leaf: Command, path: &str| {
         // clap does not propagate a global option to a command that already has an option with the same ID.
-        let leaf = if PROMPTING.contains(&path) { leaf.args(confirmation.clone()) } else { leaf };
+        let leaf = if PROMPTING_COMMANDS.contains(&path) { leaf.args(confirmation.clone()) } else { leaf };
         required_roles::with_required_role(leaf, path, &roles)
     };
     map_leaves(root, "", &complete).help_template(template)
@@ -86,7 +86,7 @@ pub(super) fn is_within(path: &str, parent: &str) -> bool {
 
 /// Translates the path of a moved command to its current path. Other paths are unchanged.
 fn current_path(path: &str) -> String {
-    match MOVED.iter().find(|(old, _)| is_within(path, old)) {
+    match MOVED_COMMANDS.iter().find(|(old, _)| is_within(path, old)) {
         Some((old, new)) => format!("{new}{}", &path[old.len()..]),
         None => path.to_owned(),
     }
@@ -119,7 +119,7 @@ fn template(root: &Command) -> String {
             lines.push(format!("  {literal}{name:width$}{literal:#}  {about}"));
         }
     }
-    lines.push(format!("\n{heading}{}:{heading:#}\n{{options}}{{after-help}}", crate::GLOBAL));
+    lines.push(format!("\n{heading}{}:{heading:#}\n{{options}}{{after-help}}", crate::GLOBAL_HEADING));
     lines.join("\n")
 }
 
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn confirmation_options_are_shown_only_on_commands_that_prompt() {
-        for path in PROMPTING.iter().chain(&["pool rm"]) {
+        for path in PROMPTING_COMMANDS.iter().chain(&["pool rm"]) {
             assert!(help_of(path).contains("--confirm <VALUE>"), "{path}");
         }
         assert!(!help_of("key list").contains("--confirm"));

@@ -4,7 +4,7 @@ use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, table};
-use super::time_range::{RecordedTime, awaited, entries, money, span, time_of};
+use super::time_range::{TimeRangeArgs, entries, format_range, format_usd, send_with_spinner, span};
 use base::format::{count, plural};
 use clap::Args;
 use serde_json::Value;
@@ -16,44 +16,54 @@ const LINES_MAX: usize = 20;
 #[command(after_help = "Examples:\n  \
                         gateway impact --limit team:search --from 22:00 --to 23:30\n  \
                         gateway impact --limit team:search --key looper --last 8h --refund")]
-pub(super) struct DamageArgs {
+pub(super) struct ImpactArgs {
     /// Analyze the limits of this model, API key, user or team. Specify it as MODEL, key:NAME, user:NAME or team:NAME.
     #[arg(long, value_name = "SCOPE")]
     limit: String,
     #[command(flatten)]
-    time: RecordedTime,
+    time: TimeRangeArgs,
     /// Refund only the requests made with this API key.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Credit the usage of the matching requests back to all budgets and quotas that have not reset since. Each request
-    /// can be refunded only once. Refunds do not change usage reports.
+    /// Refund the usage of the matching requests to budgets and quotas. A budget or quota is skipped if it has reset
+    /// since the request was made. Each request can be refunded only once. Refunds do not change usage reports.
     #[arg(long = "refund", alias = "repair")]
     repair: bool,
 }
 
-impl DamageArgs {
+impl ImpactArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let call =
-            self.time.of(Call::get(&["damage"])).query("limit", Some(&self.limit)).query("key", self.key.as_ref());
-        let found = awaited(context, call, "Analyzing recorded requests").await?;
+        let call = self
+            .time
+            .add_to_query(Call::get(&["damage"]))
+            .query("limit", Some(&self.limit))
+            .query("key", self.key.as_ref());
+        let found = send_with_spinner(context, call, "Analyzing recorded requests").await?;
         if !self.repair || entries(&found, "gives_back").next().is_none() {
-            return context.output.show(&found, shown);
+            return context.output.show(&found, render);
         }
-        context.output.say(&shown(&found))?;
+        context.output.progress(&render(&found))?;
         context.confirm("This refunds the amounts listed above", &self.limit)?;
         // Use exactly the time range that was shown.
         let body =
             serde_json::json!({ "limit": self.limit, "key": self.key, "from": found["from"], "to": found["to"] });
-        let done = awaited(context, Call::post(&["damage"], &body), "Refunding").await?;
-        context.output.show(&done, given_back)
+        let done = send_with_spinner(context, Call::post(&["damage"], &body), "Refunding").await?;
+        context.output.show(&done, render_refunds)
     }
 }
 
-fn shown(damage: &Value) -> String {
+fn render(damage: &Value) -> String {
     let row = |one: &Value| {
         let waited = span(one["wait_total_ms"].as_u64().unwrap_or(0).saturating_mul(1_000));
         let number = |field: &str| one[field].as_u64().map_or_else(|| cell(&one[field]), count);
-        [cell(&one["key"]), number("refused"), waited, number("calls"), number("tokens"), money(&one["cost_nano_usd"])]
+        [
+            cell(&one["key"]),
+            number("refused"),
+            waited,
+            number("calls"),
+            number("tokens"),
+            format_usd(&one["cost_nano_usd"]),
+        ]
     };
     let keys = table(
         &["KEY", "REJECTED", "QUEUE TIME", "REQUESTS", "TOKENS", "COST"],
@@ -64,10 +74,10 @@ fn shown(damage: &Value) -> String {
         0 => String::new(),
         more => format!("\n{} not shown. Use `--output json` for a longer list.", plural(more, "more key")),
     };
-    format!("{}\n{}\n\n{keys}{more}\n\n{}", time_of(damage), cell(&damage["summary"]), given_back(damage))
+    format!("{}\n{}\n\n{keys}{more}\n\n{}", format_range(damage), cell(&damage["summary"]), render_refunds(damage))
 }
 
-fn given_back(damage: &Value) -> String {
+fn render_refunds(damage: &Value) -> String {
     if entries(damage, "gives_back").next().is_none() {
         return "There is nothing to refund. None of these requests count toward a current budget or quota.".to_owned();
     }

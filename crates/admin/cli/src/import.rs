@@ -15,17 +15,17 @@ use super::output::{cell, table};
 use base::format::plural;
 use clap::{Args, Subcommand};
 use models::Models;
-use report::Verdicts;
+use report::ImportReport;
 use serde_json::{Map, Value, json};
 use source::Source;
 use std::path::PathBuf;
 use std::time::Duration;
-use tenants::People;
+use tenants::Tenants;
 
 /// The interval at which spend is read from the other gateway.
-const FOLLOW_EVERY: Duration = Duration::from_secs(60);
+const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for the import, which writes thousands of users in one transaction.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
@@ -64,30 +64,33 @@ impl ImportCommand {
 
 impl LitellmArgs {
     async fn run(self, context: &Context) -> Result<(), Failure> {
-        let mut source = Source::of_file(&self.file)?;
+        let mut source = Source::from_file(&self.file)?;
         let database = self.database.clone().or_else(|| source.database());
         if let Some(url) = &database {
             source.read_database(url, self.salt_key.clone()).await?;
         }
-        let mut said = Verdicts::default();
+        let mut said = ImportReport::default();
         let mut models = Models::read(&source, &mut said);
-        let people = People::read(&source, &mut models, &mut said);
+        let people = Tenants::read(&source, &mut models, &mut said);
         if database.is_none() {
-            said.by_hand(
+            said.add_manual(
                 "the proxy",
                 "database_url",
                 "No database URL was found. Add `--database URL` to import teams, users and API keys",
             );
         }
-        let client = context.client.patient(WRITTEN_WITHIN);
-        let done = take_over(&client, &models, &people, self.dry_run).await?;
+        let client = context.client.with_min_timeout(IMPORT_TIMEOUT);
+        let done = apply_import(&client, &models, &people, self.dry_run).await?;
         let spent = match self.dry_run {
             true => json!({ "counted": people.spent.len() }),
             false => client.json(Call::put(&["spent-elsewhere"], &json!({ "rows": people.spent }))).await?,
         };
         if !self.dry_run {
             client
-                .json::<Value>(Call::put(&["used-elsewhere"], &json!({ "from": "litellm", "rows": days(&source) })))
+                .json::<Value>(Call::put(
+                    &["used-elsewhere"],
+                    &json!({ "from": "litellm", "rows": daily_usage(&source) }),
+                ))
                 .await?;
         }
         let all = json!({ "verdicts": said, "models": done.models, "people": done.people, "spent": spent, "dry_run": self.dry_run });
@@ -101,7 +104,7 @@ impl LitellmArgs {
             )));
         }
         match (self.follow, database) {
-            (true, Some(url)) => follow(context, &self.file, (&url, self.salt_key)).await,
+            (true, Some(url)) => sync_spend(context, &self.file, (&url, self.salt_key)).await,
             (true, None) => {
                 Err(Failure::Usage("`--follow` requires LiteLLM's database. Add `--database URL`.".to_owned()))
             }
@@ -111,12 +114,17 @@ impl LitellmArgs {
 }
 
 /// The changes that were applied, or that a dry run would apply.
-struct Done {
+struct ImportResult {
     models: Value,
     people: Value,
 }
 
-async fn take_over(client: &Client, models: &Models, people: &People, dry_run: bool) -> Result<Done, Failure> {
+async fn apply_import(
+    client: &Client,
+    models: &Models,
+    people: &Tenants,
+    dry_run: bool,
+) -> Result<ImportResult, Failure> {
     // Keep the entries that others have added.
     let now: Value = client.json(Call::get(&["config"])).await?;
     let with = |part: &str, ours: Map<String, Value>| {
@@ -147,14 +155,14 @@ async fn take_over(client: &Client, models: &Models, people: &People, dry_run: b
             client.json::<Value>(Call::put(&["profiles", name], limits)).await?;
         }
     }
-    let keys = people.keys.iter().map(|key| in_trial(key, people, dry_run)).collect::<Vec<_>>();
+    let keys = people.keys.iter().map(|key| inline_profile(key, people, dry_run)).collect::<Vec<_>>();
     let body = |dry_run: bool| json!({ "from": "litellm", "teams": people.teams, "users": people.users, "keys": keys, "dry_run": dry_run });
     if people.keys.is_empty() {
-        return Ok(Done { models: changed, people: json!({}) });
+        return Ok(ImportResult { models: changed, people: json!({}) });
     }
     let mut planned: Value = client.json(Call::put(&["people"], &body(true))).await?;
     if dry_run || planned["refused"].as_u64() > Some(0) {
-        return Ok(Done { models: changed, people: planned });
+        return Ok(ImportResult { models: changed, people: planned });
     }
     // Revoke keys that were deleted in LiteLLM, because a replacement key may reuse the name.
     for gone in planned["missing_keys"].as_array().into_iter().flatten() {
@@ -163,11 +171,11 @@ async fn take_over(client: &Client, models: &Models, people: &People, dry_run: b
     let missing = planned["missing_keys"].take();
     let mut done: Value = client.json(Call::put(&["people"], &body(false))).await?;
     done["missing_keys"] = missing;
-    Ok(Done { models: changed, people: done })
+    Ok(ImportResult { models: changed, people: done })
 }
 
 /// Inlines a key's profile for a dry run, in which the profile does not exist yet.
-fn in_trial(key: &Value, people: &People, dry_run: bool) -> Value {
+fn inline_profile(key: &Value, people: &Tenants, dry_run: bool) -> Value {
     let mut key = key.clone();
     let profile = key["profile"].as_str().and_then(|name| people.profiles.get(name)).filter(|_| dry_run).cloned();
     if let (Some(profile), Some(fields)) = (profile, key.as_object_mut()) {
@@ -178,7 +186,7 @@ fn in_trial(key: &Value, people: &People, dry_run: bool) -> Value {
 }
 
 /// Returns the daily usage that LiteLLM recorded.
-fn days(source: &Source) -> Vec<Value> {
+fn daily_usage(source: &Source) -> Vec<Value> {
     let rows = source.rows("LiteLLM_DailyUserSpend").iter().filter(|row| row["api_requests"].as_u64() > Some(0));
     let day = |row: &Value| {
         let model = row["model_group"].as_str().filter(|name| !name.is_empty()).or_else(|| row["model"].as_str());
@@ -192,36 +200,40 @@ fn days(source: &Source) -> Vec<Value> {
 }
 
 /// Reads spend from LiteLLM every minute and counts it against the gateway's budgets.
-async fn follow(context: &Context, file: &std::path::Path, (url, salt): (&str, Option<String>)) -> Result<(), Failure> {
+async fn sync_spend(
+    context: &Context,
+    file: &std::path::Path,
+    (url, salt): (&str, Option<String>),
+) -> Result<(), Failure> {
     context
         .output
-        .say("\nSyncing spend from LiteLLM every minute. Press Ctrl-C to stop once no clients use LiteLLM.")?;
+        .progress("\nSyncing spend from LiteLLM every minute. Press Ctrl-C to stop once no clients use LiteLLM.")?;
     loop {
-        tokio::time::sleep(FOLLOW_EVERY).await;
+        tokio::time::sleep(SYNC_INTERVAL).await;
         let read = async {
-            let mut source = Source::of_file(file)?;
+            let mut source = Source::from_file(file)?;
             source.read_database(url, salt.clone()).await?;
-            let mut said = Verdicts::default();
+            let mut said = ImportReport::default();
             let mut models = Models::default();
-            let people = People::read(&source, &mut models, &mut said);
-            let client = context.client.patient(WRITTEN_WITHIN);
+            let people = Tenants::read(&source, &mut models, &mut said);
+            let client = context.client.with_min_timeout(IMPORT_TIMEOUT);
             client.json::<Value>(Call::put(&["spent-elsewhere"], &json!({ "rows": people.spent }))).await
         };
         match read.await {
             Ok(spent) if spent["counted"].as_u64() > Some(0) => {
                 let budgets = plural(spent["counted"].as_u64().unwrap_or(0), "budget");
-                context.output.say(&format!("Synced new LiteLLM spend for {budgets}."))?;
+                context.output.progress(&format!("Synced new LiteLLM spend for {budgets}."))?;
             }
             Ok(_) => {}
             Err(why) => context
                 .output
-                .say(&format!("Failed to sync spend from LiteLLM. Retrying in one minute. Cause: {why}"))?,
+                .progress(&format!("Failed to sync spend from LiteLLM. Retrying in one minute. Cause: {why}"))?,
         }
     }
 }
 
-fn text(said: &Verdicts, done: &Done, dry_run: bool) -> String {
-    let mut parts = vec![said.shown()];
+fn text(said: &ImportReport, done: &ImportResult, dry_run: bool) -> String {
+    let mut parts = vec![said.render()];
     let changes = done.models["changes"].as_array().map_or(0, Vec::len);
     let count = |name: &str| done.people[name].as_u64().unwrap_or(0);
     let refused = done.people["steps"].as_array().into_iter().flatten().filter(|step| step["did"] == "refuse");

@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 /// The number of random bytes in an admin key.
 const KEY_BYTES: usize = 24;
 
-const NETWORK: &str = "Network";
-const CLUSTER: &str = "Cluster";
-const STORAGE: &str = "Storage";
+const NETWORK_HEADING: &str = "Network";
+const CLUSTER_HEADING: &str = "Cluster";
+const STORAGE_HEADING: &str = "Storage";
 
 const EXAMPLES: &str = r"Examples:
   gateway init
@@ -34,50 +34,51 @@ pub(super) struct InitArgs {
     /// Path of the configuration file to create. The admin key is saved as `admin-key` in the same directory.
     #[arg(long, value_name = "FILE", default_value = "gateway.toml")]
     file: PathBuf,
-    /// Node ID. Defaults to the ID in the `--cert` certificate. Otherwise, defaults to an unused ID if you pass
-    /// `--join`, or to 1 if you do not.
-    #[arg(long, help_heading = CLUSTER)]
+    /// Node ID. Defaults to the ID in the `--cert` certificate. Otherwise, the default is 1, or an unused ID if you
+    /// pass `--join`.
+    #[arg(long, help_heading = CLUSTER_HEADING)]
     id: Option<u64>,
     /// Copy shared settings, such as models, limits and databases, from another node's configuration file.
     #[arg(long, value_name = "FILE")]
     like: Option<PathBuf>,
     /// Data directory of the node. Defaults to `data/n` followed by the node ID, e.g. `data/n1`.
-    #[arg(long, value_name = "DIR", help_heading = STORAGE)]
+    #[arg(long, value_name = "DIR", help_heading = STORAGE_HEADING)]
     data_dir: Option<PathBuf>,
     /// Address to listen on for client requests.
-    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:8081", help_heading = NETWORK)]
+    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:8081", help_heading = NETWORK_HEADING)]
     listen: String,
     /// Address to listen on for connections from other nodes.
-    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:7081", help_heading = NETWORK)]
+    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:7081", help_heading = NETWORK_HEADING)]
     peer_listen: String,
     /// Initial members of a new cluster, including this node, as comma-separated ID=HOST:PORT entries. Use the same
     /// list on every node. Defaults to a single-node cluster.
-    #[arg(long, value_name = "MEMBERS", value_delimiter = ',', conflicts_with = "join", help_heading = CLUSTER)]
+    #[arg(long, value_name = "MEMBERS", value_delimiter = ',', conflicts_with = "join", help_heading = CLUSTER_HEADING)]
     members: Vec<String>,
     /// Configure the node to join the running cluster at `--endpoint`. Requires that cluster's admin key.
-    #[arg(long, help_heading = CLUSTER)]
+    #[arg(long, help_heading = CLUSTER_HEADING)]
     join: bool,
-    /// TLS certificate (PEM) for connections between nodes. Required unless the peer address is on localhost.
-    #[arg(long, value_name = "FILE", requires_all = ["key", "ca"], help_heading = NETWORK)]
+    /// TLS certificate (PEM) for connections between nodes. Required unless the node listens for those connections on
+    /// localhost.
+    #[arg(long, value_name = "FILE", requires_all = ["key", "ca"], help_heading = NETWORK_HEADING)]
     cert: Option<PathBuf>,
     /// Private key (PEM) for the TLS certificate.
-    #[arg(long, value_name = "FILE", requires = "cert", help_heading = NETWORK)]
+    #[arg(long, value_name = "FILE", requires = "cert", help_heading = NETWORK_HEADING)]
     key: Option<PathBuf>,
     /// CA certificate (PEM) that signed the node certificates.
-    #[arg(long, value_name = "FILE", requires = "cert", help_heading = NETWORK)]
+    #[arg(long, value_name = "FILE", requires = "cert", help_heading = NETWORK_HEADING)]
     ca: Option<PathBuf>,
     /// Database URL: `postgres://...`, `sqlite:PATH`, or `env:NAME` to read it from an environment variable. Defaults
     /// to SQLite in the data directory.
-    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true, help_heading = STORAGE)]
+    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true, help_heading = STORAGE_HEADING)]
     database_url: String,
     /// Redis URL: `redis://...`, or `env:NAME` to read it from an environment variable.
-    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true, help_heading = STORAGE)]
+    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true, help_heading = STORAGE_HEADING)]
     redis_url: String,
 }
 
 /// The files that were written, and the next steps.
 #[derive(Debug, Serialize)]
-struct Written {
+struct InitResult {
     file: String,
     admin_key_file: String,
     node_id: u64,
@@ -95,10 +96,10 @@ impl InitArgs {
                 self.file.display()
             )));
         }
-        let named = self.cert.as_deref().and_then(raft::node_named_in);
+        let named = self.cert.as_deref().and_then(raft::certificate_node_id);
         let id = match (self.id.or(named), self.join) {
             (Some(id), _) => id,
-            (None, true) => unused(context).await?,
+            (None, true) => unused_node_id(context).await?,
             (None, false) => 1,
         };
         let key_file = self.file.with_file_name("admin-key");
@@ -110,7 +111,7 @@ impl InitArgs {
         let seals = is_new_seal || seal_file.exists();
         let text = self.text(id, &key_file, seals.then_some(&*seal_file));
         let text = match &self.like {
-            Some(file) => like(file, &text)?,
+            Some(file) => derive_config(file, &text)?,
             None => text,
         };
         let sources =
@@ -134,11 +135,11 @@ impl InitArgs {
             return Err(invalid(faults));
         }
         put(&self.file, &text, 0o644)?;
-        let written = Written {
+        let written = InitResult {
             file: self.file.display().to_string(),
             admin_key_file: key_file.display().to_string(),
             node_id: id,
-            next: self.next(id, &key_file, &models),
+            next: self.next_steps(id, &key_file, &models),
             warnings: warnings.iter().map(ToString::to_string).collect(),
         };
         context.output.show(&written, |written| {
@@ -196,8 +197,8 @@ impl InitArgs {
         text
     }
 
-    fn next(&self, id: u64, key_file: &Path, models: &[String]) -> Vec<String> {
-        let path = |path: &Path| store::format::word(&path.display().to_string()).into_owned();
+    fn next_steps(&self, id: u64, key_file: &Path, models: &[String]) -> Vec<String> {
+        let path = |path: &Path| store::format::shell_quote(&path.display().to_string()).into_owned();
         let mut next = vec![format!("gatewayd serve --config {}", path(&self.file))];
         if !models.is_empty() {
             let file = self.file.display();
@@ -220,7 +221,7 @@ impl InitArgs {
 }
 
 /// Builds a configuration from another node's file, replacing only the node-specific settings.
-fn like(other: &Path, own: &str) -> Result<String, Failure> {
+fn derive_config(other: &Path, own: &str) -> Result<String, Failure> {
     let refused = |error: &dyn std::fmt::Display| Failure::file("copy settings from", other, error);
     let text = std::fs::read_to_string(other).map_err(|error| refused(&error))?;
     let mut file: toml::Table = toml::from_str(&text).map_err(|error| refused(&error))?;
@@ -253,7 +254,7 @@ async fn models(context: &Context) -> Vec<String> {
 }
 
 /// Returns a node ID that was never used. The current end of the log qualifies, because every join extends the log.
-async fn unused(context: &Context) -> Result<u64, Failure> {
+async fn unused_node_id(context: &Context) -> Result<u64, Failure> {
     let status: ClusterStatus = context.client.json(Call::get(&["cluster"])).await?;
     let highest = status.nodes.iter().map(|node| node.id).max().unwrap_or(0);
     Ok(status.committed_index.max(highest + 1))

@@ -20,12 +20,14 @@ struct Report {
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let mut jobs = Vec::new();
     let mut outcome = Ok(());
-    for client in context.client.each() {
+    for client in context.client.per_endpoint() {
         match client.json::<Report>(Call::get(&["doctor"])).await {
             Ok(Report { jobs: Some(listed) }) => jobs.extend(listed),
             Ok(Report { jobs: None }) => {
-                let message =
-                    format!("The node at {} runs an older version that cannot list its jobs.", client.shown());
+                let message = format!(
+                    "The node at {} runs an older version that cannot list its jobs.",
+                    client.display_endpoints()
+                );
                 outcome = Err(Failure::Unhealthy(message));
             }
             Err(failure) => outcome = Err(failure),

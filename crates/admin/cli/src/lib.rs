@@ -66,9 +66,9 @@ use std::time::Duration;
 #[command(name = "gateway", version, arg_required_else_help = true, after_help = AFTER_HELP)]
 struct Command {
     #[command(flatten)]
-    global: Global,
+    global: GlobalArgs,
     #[command(subcommand)]
-    run: Run,
+    run: TopLevelCommand,
 }
 
 const AFTER_HELP: &str = "Examples:
@@ -90,11 +90,11 @@ Exit codes:
   8  The change may or may not have been applied";
 
 /// The help heading of the options that every command accepts.
-const GLOBAL: &str = "Global options";
+const GLOBAL_HEADING: &str = "Global options";
 
 /// The options that every command accepts.
 #[derive(Debug, Args)]
-struct Global {
+struct GlobalArgs {
     /// URL of the gateway. Separate several URLs with commas to try them in order.
     #[arg(
         long,
@@ -102,7 +102,7 @@ struct Global {
         env = "TOKLIGENCE_ENDPOINT",
         default_value = "http://127.0.0.1:8081",
         value_name = "URL",
-        help_heading = GLOBAL
+        help_heading = GLOBAL_HEADING
     )]
     endpoint: String,
     /// Admin key to authenticate with. If omitted, the CLI uses your `gateway login` session or, for a local gateway,
@@ -113,7 +113,7 @@ struct Global {
         env = "TOKLIGENCE_ADMIN_KEY",
         hide_env_values = true,
         value_name = "KEY",
-        help_heading = GLOBAL
+        help_heading = GLOBAL_HEADING
     )]
     admin_key: Option<String>,
     /// Output format.
@@ -123,7 +123,7 @@ struct Global {
         value_enum,
         value_name = "FORMAT",
         default_value_t = Format::Table,
-        help_heading = GLOBAL
+        help_heading = GLOBAL_HEADING
     )]
     output: Format,
     /// Maximum time to wait for a response, e.g. 500ms, 10s or 2m.
@@ -133,15 +133,15 @@ struct Global {
         default_value = "10s",
         value_name = "DURATION",
         value_parser = humantime::parse_duration,
-        help_heading = GLOBAL
+        help_heading = GLOBAL_HEADING
     )]
     timeout: Duration,
     // `help::command` shows the next two options on the commands that prompt.
     /// Skip the confirmation prompt.
     #[arg(long, global = true, hide = true)]
     yes: bool,
-    /// Confirm without a prompt by passing the value that you would otherwise type, such as the name of the resource to
-    /// delete.
+    /// Text to enter at the confirmation prompt, so that the prompt is skipped. For example, pass the name of the
+    /// resource to delete.
     #[arg(long, global = true, hide = true, value_name = "VALUE", conflicts_with = "yes")]
     confirm: Option<String>,
 }
@@ -155,7 +155,7 @@ enum Format {
 
 /// The top-level commands. `help::GROUPS` sets their order in the help.
 #[derive(Debug, Subcommand)]
-enum Run {
+enum TopLevelCommand {
     /// Manage API keys.
     Key {
         #[command(subcommand)]
@@ -171,7 +171,7 @@ enum Run {
         #[command(subcommand)]
         run: users::TeamCommand,
     },
-    /// Manage models and their targets, prices, limits and aliases.
+    /// Manage models and their targets (provider endpoints), prices, limits and aliases.
     Model {
         #[command(subcommand)]
         run: model::ModelCommand,
@@ -201,7 +201,7 @@ enum Run {
         #[command(subcommand)]
         run: quota::QuotaCommand,
     },
-    /// Change limits, weights and priorities on a schedule.
+    /// Change limits, load balancing weights and priorities on a schedule.
     #[command(alias = "time-rule")]
     Schedule {
         #[command(subcommand)]
@@ -212,7 +212,7 @@ enum Run {
         #[command(subcommand)]
         run: cache::CacheCommand,
     },
-    /// Manage agent sessions and their budgets.
+    /// Manage agent sessions (single runs of an AI agent) and their budgets.
     Session {
         #[command(subcommand)]
         run: session::SessionCommand,
@@ -267,16 +267,16 @@ enum Run {
     Me(me::MeArgs),
     /// List recently rejected requests and the reason for each.
     #[command(alias = "refusals")]
-    Rejections(doctor::RefusalsArgs),
+    Rejections(doctor::RejectionsArgs),
     /// Explain why a request was rejected or queued.
     Why(why::WhyArgs),
     /// Preview how a limit change would have affected past requests.
     Preview(preview::PreviewArgs),
     /// Recommend limit changes based on recent traffic.
-    Advise(time_range::RecordedTime),
+    Advise(time_range::TimeRangeArgs),
     /// Show which API keys a limit affected, and refund their usage.
     #[command(alias = "damage")]
-    Impact(impact::DamageArgs),
+    Impact(impact::ImpactArgs),
     /// Show the audit log, newest first.
     Audit(doctor::AuditArgs),
     /// Show the anonymous telemetry report. Telemetry is disabled by default.
@@ -418,67 +418,68 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(command: Command) -> Result<(), Failure> {
-    let Global { endpoint, admin_key, output, timeout, yes, confirm } = command.global;
+    let GlobalArgs { endpoint, admin_key, output, timeout, yes, confirm } = command.global;
     let endpoints = Endpoints::parse(&endpoint)?;
     let context = |endpoints: Endpoints| -> Result<Context, Failure> {
         let admin_key = match admin_key {
             Some(key) => Some(key),
-            None => login::kept(&endpoints).or_else(|| endpoints.dev_file("admin-key")),
+            None => login::stored_key(&endpoints).or_else(|| endpoints.dev_file("admin-key")),
         };
         let client = Client::new(endpoints, admin_key, timeout)?;
         Ok(Context { client, output: Output::new(output), yes, confirmed: confirm.clone() })
     };
     match command.run {
-        Run::Key { run } => run.run(&context(endpoints)?).await,
-        Run::User { run } => run.run(&context(endpoints)?).await,
-        Run::Team { run } => run.run(&context(endpoints)?).await,
-        Run::Model { run } => run.run(&context(endpoints)?).await,
-        Run::Alias { run } => run.run(&context(endpoints)?).await,
-        Run::Profile { run } => run.run(&context(endpoints)?).await,
-        Run::Import { run } => run.run(&context(endpoints)?).await,
-        Run::Database { run } => run.run(&context(endpoints)?).await,
-        Run::Config { run } => run.run(&context(endpoints)?).await,
-        Run::Pool { run } => run.run(&context(endpoints)?).await,
-        Run::Quota { run } => run.run(&context(endpoints)?).await,
-        Run::Schedule { run } => run.run(&context(endpoints)?).await,
-        Run::Replica { run } => run.run(&context(endpoints)?).await,
-        Run::Cache { run } => run.run(&context(endpoints)?).await,
-        Run::Session { run } => run.run(&context(endpoints)?).await,
-        Run::Batch(args) if args.is_of_admin() => args.run(&context(endpoints)?).await,
-        Run::Batch(args) => {
-            let key = args.api_key.clone().or_else(|| login::kept(&endpoints)).or_else(|| endpoints.dev_file("key"));
+        TopLevelCommand::Key { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::User { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Team { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Model { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Alias { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Profile { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Import { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Database { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Config { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Pool { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Quota { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Schedule { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Replica { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Cache { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Session { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Batch(args) if args.needs_admin() => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Batch(args) => {
+            let key =
+                args.api_key.clone().or_else(|| login::stored_key(&endpoints)).or_else(|| endpoints.dev_file("key"));
             let why = "An API key is required. Pass `--api-key`, set `TOKLIGENCE_API_KEY`, or run `gateway login`.";
             let key = key.ok_or_else(|| Failure::NotAllowed(why.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
-        Run::Price { run } => run.run(&context(endpoints)?).await,
-        Run::Guardrail { run } => run.run(&context(endpoints)?).await,
-        Run::Circuit { run } => run.run(&context(endpoints)?).await,
-        Run::Target { run } => run.run(&context(endpoints)?).await,
-        Run::Route { run } => run.run(&context(endpoints)?).await,
-        Run::Usage { run } => run.run(&context(endpoints)?).await,
-        Run::Cluster { run } => run.run(&context(endpoints)?).await,
-        Run::Events { run } => run.run(&context(endpoints)?).await,
-        Run::Status => status::run(&context(endpoints)?).await,
-        Run::Doctor { jobs: false } => doctor::run(&context(endpoints)?).await,
-        Run::Doctor { jobs: true } => job_list::run(&context(endpoints)?).await,
-        Run::Alert { run } => run.run(&context(endpoints)?).await,
-        Run::Login(args) => {
+        TopLevelCommand::Price { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Guardrail { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Circuit { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Target { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Route { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Usage { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Cluster { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Events { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Status => status::run(&context(endpoints)?).await,
+        TopLevelCommand::Doctor { jobs: false } => doctor::run(&context(endpoints)?).await,
+        TopLevelCommand::Doctor { jobs: true } => job_list::run(&context(endpoints)?).await,
+        TopLevelCommand::Alert { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Login(args) => {
             // The user has no key before signing in.
             let client = Client::new(endpoints.clone(), Some("-".to_owned()), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: None }, &endpoints).await
         }
-        Run::Logout => login::log_out(&endpoints, timeout, Output::new(output)).await,
-        Run::Me(args) => {
-            let key = args.key()?.or_else(|| login::kept(&endpoints)).or_else(|| endpoints.dev_file("key"));
+        TopLevelCommand::Logout => login::log_out(&endpoints, timeout, Output::new(output)).await,
+        TopLevelCommand::Me(args) => {
+            let key = args.key()?.or_else(|| login::stored_key(&endpoints)).or_else(|| endpoints.dev_file("key"));
             let why = "An API key is required. Run `gateway login`, set `TOKLIGENCE_API_KEY`, or pass `--key-file`.";
             let key = key.ok_or_else(|| Failure::NotAllowed(why.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
-        Run::Rejections(args) => args.run(&context(endpoints)?).await,
-        Run::Why(mut args) => {
+        TopLevelCommand::Rejections(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Why(mut args) => {
             let mut context = context(endpoints.clone())?;
             let own = args.api_key.take().filter(|_| context.client.admin_key().is_none());
             if own.is_some() {
@@ -486,27 +487,27 @@ async fn run(command: Command) -> Result<(), Failure> {
             }
             args.run(&context, own.is_some()).await
         }
-        Run::Preview(args) => args.run(&context(endpoints)?).await,
-        Run::Advise(time) => advise::run(&context(endpoints)?, &time).await,
-        Run::Impact(args) => args.run(&context(endpoints)?).await,
-        Run::Audit(args) => args.run(&context(endpoints)?).await,
-        Run::Telemetry { run } => run.run(&context(endpoints)?).await,
-        Run::Marketplace { run } => run.run(&context(endpoints)?).await,
-        Run::Top(args) => args.run(&context(endpoints)?).await,
-        Run::Init(args) => args.run(&context(endpoints)?).await,
-        Run::Bench { args, api_key } => {
+        TopLevelCommand::Preview(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Advise(time) => advise::run(&context(endpoints)?, &time).await,
+        TopLevelCommand::Impact(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Audit(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Telemetry { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Marketplace { run } => run.run(&context(endpoints)?).await,
+        TopLevelCommand::Top(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Init(args) => args.run(&context(endpoints)?).await,
+        TopLevelCommand::Bench { args, api_key } => {
             let key = api_key.or_else(|| endpoints.dev_file("key")).ok_or_else(|| {
                 let why = "An API key is required. Pass `--api-key`, or create a key with `gateway key create NAME`.";
                 Failure::NotAllowed(why.to_owned())
             })?;
             bench::run(*args, endpoint, key, output == Format::Json).await
         }
-        Run::Completions { shell } => {
+        TopLevelCommand::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Command::command(), "gateway", &mut script);
             output::write(&script)
         }
-        Run::Man { dir } => std::fs::create_dir_all(&dir)
+        TopLevelCommand::Man { dir } => std::fs::create_dir_all(&dir)
             .and_then(|()| clap_mangen::generate_to(help::command(), &dir))
             .map_err(Failure::io),
     }

@@ -6,11 +6,11 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use store::identity::{LIMITS, LimitRow, quota_rows};
 
-const RATE_LIMITS: &str = "Rate limits (use `none` to remove a limit)";
-const BUDGETS: &str = "Budgets (use `none` to remove a budget)";
-const QUOTAS: &str = "Token and request quotas";
+const RATE_LIMITS_HEADING: &str = "Rate limits (use `none` to remove a limit)";
+const BUDGETS_HEADING: &str = "Budgets (use `none` to remove a budget)";
+const QUOTAS_HEADING: &str = "Token and request quotas";
 const QUOTA_OPTIONS: &str = "Budget and quota options";
-const SESSIONS: &str = "Agent session limits";
+const SESSIONS_HEADING: &str = "Agent session limits";
 
 /// The limits to set, with one option per row of [`LIMITS`]. Omitted limits stay unchanged or unset.
 #[derive(Clone, Debug, Default)]
@@ -26,8 +26,8 @@ pub(super) struct Quotas(Limits);
 
 impl Args for Limits {
     fn augment_args(command: Command) -> Command {
-        let command = command.args(options_under(RATE_LIMITS));
-        with_quota_options(command).args(options_under(SESSIONS))
+        let command = command.args(options_under(RATE_LIMITS_HEADING));
+        with_quota_options(command).args(options_under(SESSIONS_HEADING))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -38,8 +38,8 @@ impl Args for Limits {
 impl FromArgMatches for Limits {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let given = |row: &LimitRow| Some((row.name, *matches.try_get_one::<u64>(row.name).ok()??));
-        let soft = matches.get_many::<&'static str>(SOFT).unwrap_or_default();
-        let time_zone = matches.get_one::<String>(ZONE).cloned();
+        let soft = matches.get_many::<&'static str>(SOFT_QUOTAS_FIELD).unwrap_or_default();
+        let time_zone = matches.get_one::<String>(TIME_ZONE_FIELD).cloned();
         Ok(Self { values: LIMITS.iter().filter_map(given).collect(), soft: soft.copied().collect(), time_zone })
     }
 
@@ -57,10 +57,10 @@ impl Serialize for Limits {
         }
         if !self.soft.is_empty() {
             let names: Vec<_> = self.soft.iter().filter(|name| !name.is_empty()).collect();
-            map.serialize_entry(SOFT, &names)?;
+            map.serialize_entry(SOFT_QUOTAS_FIELD, &names)?;
         }
         if let Some(zone) = &self.time_zone {
-            map.serialize_entry(ZONE, if zone == "none" { "" } else { zone })?;
+            map.serialize_entry(TIME_ZONE_FIELD, if zone == "none" { "" } else { zone })?;
         }
         map.end()
     }
@@ -68,7 +68,8 @@ impl Serialize for Limits {
 
 impl Args for Quotas {
     fn augment_args(command: Command) -> Command {
-        let group = ArgGroup::new("quotas").args(quota_rows().map(|row| row.name)).args([SOFT, ZONE]);
+        let group =
+            ArgGroup::new("quotas").args(quota_rows().map(|row| row.name)).args([SOFT_QUOTAS_FIELD, TIME_ZONE_FIELD]);
         with_quota_options(command).group(group.required(true).multiple(true))
     }
 
@@ -94,33 +95,37 @@ impl Serialize for Quotas {
 }
 
 /// The request field that lists the quotas that only warn.
-const SOFT: &str = "soft_quotas";
+const SOFT_QUOTAS_FIELD: &str = "soft_quotas";
 
 /// The request field for the time zone in which days start.
-const ZONE: &str = "time_zone";
+const TIME_ZONE_FIELD: &str = "time_zone";
 
-fn zone() -> Arg {
+fn time_zone_arg() -> Arg {
     let help = "Time zone that determines when budgets and quotas reset, e.g. Europe/Berlin. Use `none` to revert to \
                 the `quotas.time_zone` setting";
-    Arg::new(ZONE).long("time-zone").value_name("ZONE").help(help).help_heading(QUOTA_OPTIONS)
+    Arg::new(TIME_ZONE_FIELD).long("time-zone").value_name("ZONE").help(help).help_heading(QUOTA_OPTIONS)
 }
 
 fn with_quota_options(command: Command) -> Command {
-    command.args(options_under(BUDGETS)).args(options_under(QUOTAS)).arg(soft()).arg(zone())
+    command
+        .args(options_under(BUDGETS_HEADING))
+        .args(options_under(QUOTAS_HEADING))
+        .arg(soft_quotas_arg())
+        .arg(time_zone_arg())
 }
 
 /// Returns the options of one section of the help.
 fn options_under(heading: &'static str) -> impl Iterator<Item = Arg> {
     let rows: &'static [LimitRow] = &LIMITS;
-    rows.iter().filter(move |row| heading_of(row) == heading).map(move |row| option(row).help_heading(heading))
+    rows.iter().filter(move |row| help_heading(row) == heading).map(move |row| option(row).help_heading(heading))
 }
 
-fn heading_of(row: &LimitRow) -> &'static str {
+fn help_heading(row: &LimitRow) -> &'static str {
     match row.quota() {
-        Some(_) if row.is_money() => BUDGETS,
-        Some(_) => QUOTAS,
-        None if row.option.starts_with("session") => SESSIONS,
-        None => RATE_LIMITS,
+        Some(_) if row.is_money() => BUDGETS_HEADING,
+        Some(_) => QUOTAS_HEADING,
+        None if row.option.starts_with("session") => SESSIONS_HEADING,
+        None => RATE_LIMITS_HEADING,
     }
 }
 
@@ -130,11 +135,11 @@ fn option(row: &'static LimitRow) -> Arg {
     if row.is_money() { arg.value_name("USD").value_parser(nano_usd) } else { arg.value_name("N").value_parser(limit) }
 }
 
-fn soft() -> Arg {
+fn soft_quotas_arg() -> Arg {
     let help = "Budgets and quotas to treat as soft limits, e.g. budget-usd,tokens-per-day. Exceeding a soft limit \
                 triggers a warning instead of blocking requests. Replaces the existing list of soft limits. Use \
                 `none` to enforce all budgets and quotas";
-    let arg = Arg::new(SOFT).long("soft").value_name("QUOTA,..").help(help).help_heading(QUOTA_OPTIONS);
+    let arg = Arg::new(SOFT_QUOTAS_FIELD).long("soft").value_name("QUOTA,..").help(help).help_heading(QUOTA_OPTIONS);
     arg.value_delimiter(',').action(ArgAction::Append).value_parser(soft_quota)
 }
 

@@ -22,9 +22,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 /// The file that stores sign-ins, relative to the home directory. Only its owner can read it.
-const KEPT: &str = ".config/tokligence/sign-ins.json";
+const SIGN_INS_FILE: &str = ".config/tokligence/sign-ins.json";
 /// The sign-in timeout, which leaves the user time to look up a password.
-const WITHIN: Duration = Duration::from_secs(900);
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArgs {
@@ -73,9 +73,9 @@ impl LoginArgs {
                 text("name")
             )));
         }
-        let body = self.in_browser(issuer).await?;
+        let body = self.browser_sign_in(issuer).await?;
         let mut signed_in: Value = context.client.json(Call::post(&["sign-in"], &body)).await?;
-        keep(endpoints, Some(&signed_in))?;
+        store_sign_in(endpoints, Some(&signed_in))?;
         let key = signed_in.as_object_mut().and_then(|all| all.remove("key")).unwrap_or_default();
         if let Some(team) = &self.team {
             let client = Client::new(endpoints.clone(), key.as_str().map(str::to_owned), Duration::from_secs(10))?;
@@ -100,7 +100,7 @@ impl LoginArgs {
     }
 
     /// Signs the user in with an issuer, and returns the data that the gateway needs to complete the sign-in.
-    async fn in_browser(&self, issuer: &Value) -> Result<Value, Failure> {
+    async fn browser_sign_in(&self, issuer: &Value) -> Result<Value, Failure> {
         let text = |name: &str| issuer[name].as_str().unwrap_or_default();
         let listener = TcpListener::bind(("127.0.0.1", self.port)).await.map_err(Failure::io)?;
         let redirect_uri = format!("http://127.0.0.1:{}/", listener.local_addr().map_err(Failure::io)?.port());
@@ -121,12 +121,14 @@ impl LoginArgs {
         let endpoint = text("authorization_endpoint");
         let address = format!("{endpoint}{}{}", if endpoint.contains('?') { '&' } else { '?' }, asked.join("&"));
         let answer = if self.no_browser {
-            typed(&address).await?
+            prompt_redirect_url(&address).await?
         } else {
-            say(&format!("Opening your browser to sign in. If it does not open, visit this URL:\n\n{address}\n"))?;
+            print_message(&format!(
+                "Opening your browser to sign in. If it does not open, visit this URL:\n\n{address}\n"
+            ))?;
             // If no browser opens, the user can still use the URL printed above.
             let _ = open::that_detached(&address);
-            let answered = tokio::time::timeout(WITHIN, answered(&listener));
+            let answered = tokio::time::timeout(SIGN_IN_TIMEOUT, wait_for_callback(&listener));
             answered.await.unwrap_or_else(|_| {
                 Err(Failure::Refused("Sign-in timed out after 15 minutes. Run `gateway login` again.".to_owned()))
             })?
@@ -154,8 +156,8 @@ impl LoginArgs {
 
 /// Revokes this machine's sign-in and deletes it. It is deleted even if the gateway is unreachable, because the machine can be shared.
 pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Output) -> Result<(), Failure> {
-    let key = kept(endpoints);
-    keep(endpoints, None)?;
+    let key = stored_key(endpoints);
+    store_sign_in(endpoints, None)?;
     let Some(key) = key else {
         return output.show(&json!({ "signed_out": false }), |_| "You are not signed in.".to_owned());
     };
@@ -170,32 +172,32 @@ pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Ou
 }
 
 /// Returns the key of the stored sign-in, unless it has expired.
-pub(super) fn kept(endpoints: &Endpoints) -> Option<String> {
-    let all = read_kept()?;
-    let one = all.get(&endpoints.shown())?;
-    let now = store::format::moment(wall_us());
+pub(super) fn stored_key(endpoints: &Endpoints) -> Option<String> {
+    let all = read_sign_ins()?;
+    let one = all.get(&endpoints.display())?;
+    let now = store::format::rfc3339(wall_us());
     // Timestamps in the same format sort chronologically as strings.
     (one["ends_at"].as_str()? > now.as_str()).then(|| one["key"].as_str().map(str::to_owned))?
 }
 
-fn place() -> Option<PathBuf> {
-    Some(std::env::home_dir()?.join(KEPT))
+fn sign_ins_path() -> Option<PathBuf> {
+    Some(std::env::home_dir()?.join(SIGN_INS_FILE))
 }
 
-fn read_kept() -> Option<Map<String, Value>> {
-    serde_json::from_slice(&std::fs::read(place()?).ok()?).ok()
+fn read_sign_ins() -> Option<Map<String, Value>> {
+    serde_json::from_slice(&std::fs::read(sign_ins_path()?).ok()?).ok()
 }
 
-fn keep(endpoints: &Endpoints, signed_in: Option<&Value>) -> Result<(), Failure> {
-    let place = place().ok_or_else(|| {
+fn store_sign_in(endpoints: &Endpoints, signed_in: Option<&Value>) -> Result<(), Failure> {
+    let place = sign_ins_path().ok_or_else(|| {
         Failure::Refused(
             "Cannot save your sign-in because no home directory was found. Set `HOME` and try again.".to_owned(),
         )
     })?;
-    let mut all = read_kept().unwrap_or_default();
+    let mut all = read_sign_ins().unwrap_or_default();
     match signed_in {
-        Some(one) => drop(all.insert(endpoints.shown(), json!({ "key": one["key"], "ends_at": one["ends_at"] }))),
-        None => drop(all.remove(&endpoints.shown())),
+        Some(one) => drop(all.insert(endpoints.display(), json!({ "key": one["key"], "ends_at": one["ends_at"] }))),
+        None => drop(all.remove(&endpoints.display())),
     }
     if let Some(folder) = place.parent() {
         std::fs::create_dir_all(folder).map_err(Failure::io)?;
@@ -211,14 +213,14 @@ fn random() -> Result<String, Failure> {
     Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 
-fn say(text: &str) -> Result<(), Failure> {
+fn print_message(text: &str) -> Result<(), Failure> {
     writeln!(stderr(), "{text}").map_err(Failure::io)
 }
 
 /// Prompts for the URL to which a browser on another machine was redirected.
-async fn typed(address: &str) -> Result<String, Failure> {
-    say(&format!("Open this URL in a browser and sign in:\n\n{address}\n"))?;
-    say("You will be redirected to a page that does not load. Paste the URL of that page here:")?;
+async fn prompt_redirect_url(address: &str) -> Result<String, Failure> {
+    print_message(&format!("Open this URL in a browser and sign in:\n\n{address}\n"))?;
+    print_message("You will be redirected to a page that does not load. Paste the URL of that page here:")?;
     let read = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         stdin().lock().read_line(&mut line).map(|_| line.trim().to_owned())
@@ -227,7 +229,7 @@ async fn typed(address: &str) -> Result<String, Failure> {
 }
 
 /// Returns the target of the first request with an authorization response. Browsers also request images.
-async fn answered(listener: &TcpListener) -> Result<String, Failure> {
+async fn wait_for_callback(listener: &TcpListener) -> Result<String, Failure> {
     const PAGE: &str = "<!doctype html><meta charset=utf-8><title>Tokligence</title><p>You can close this page and \
                         return to the terminal.";
     loop {

@@ -26,10 +26,10 @@ pub(super) enum MarketplaceCommand {
         /// marketplace is internal to your company.
         #[arg(long, value_name = "ADDRESS")]
         email: Option<String>,
-        /// Public name for the new account, e.g. the name of your department.
+        /// Public name for the new marketplace account, e.g. the name of your department.
         #[arg(long)]
         name: Option<String>,
-        /// ID of the new account to verify with --code.
+        /// ID of the new marketplace account to verify with --code.
         #[arg(long, value_name = "ID", requires = "code")]
         account: Option<String>,
         /// Verification code that was sent to your email address.
@@ -41,7 +41,7 @@ pub(super) enum MarketplaceCommand {
     RotateKey,
     /// Stop buying and selling on the marketplace.
     Disable,
-    /// Show whether buying and selling are enabled, who can use suppliers, and which models are for sale.
+    /// Show whether buying and selling are enabled, who can use marketplace suppliers, and which models are for sale.
     Status,
     /// List the suppliers that currently offer a model, starting with the highest ranked.
     Suppliers {
@@ -164,7 +164,7 @@ struct NewAccount {
 
 impl NewAccount {
     /// Asks the cluster to create the account and store its key.
-    async fn make(self, context: &Context, terms: &str, at: &str) -> Result<(), Failure> {
+    async fn create(self, context: &Context, terms: &str, at: &str) -> Result<(), Failure> {
         let ask =
             async |said: Value| context.client.json::<Value>(Call::post(&["marketplace", "account"], &said)).await;
         let proof = |id: &str, code: &str| json!({ "id": id, "code": code });
@@ -186,7 +186,7 @@ impl NewAccount {
                     self.email.unwrap_or_default()
                 )));
             }
-            let code = typed("Enter the verification code from your email: ")?;
+            let code = prompt_line("Enter the verification code from your email: ")?;
             ask(proof(id, code.trim())).await?;
         }
         let said = format!(
@@ -219,31 +219,31 @@ async fn enable(
                      status` to read them."
                 )));
             }
-            None => ask(now["terms"][part].as_str().unwrap_or_default(), &version)?,
+            None => prompt_consent(now["terms"][part].as_str().unwrap_or_default(), &version)?,
         };
         said.insert(part.to_owned(), agrees.into());
     }
     if now["account"] != true && said.values().any(|agrees| *agrees == true) {
-        new.make(context, &version, now["marketplace"].as_str().unwrap_or("the marketplace")).await?;
+        new.create(context, &version, now["marketplace"].as_str().unwrap_or("the marketplace")).await?;
     }
     said.insert("terms".to_owned(), version.into());
     let shown: Value = context.client.json(Call::put(&["marketplace", "agreement"], &Value::Object(said))).await?;
     context.output.show(&shown, status)
 }
 
-fn ask(terms: &str, version: &str) -> Result<bool, Failure> {
+fn prompt_consent(terms: &str, version: &str) -> Result<bool, Failure> {
     if !stdin().is_terminal() {
         return Err(Failure::Refused(format!(
             "Cannot prompt you to accept the terms because this is not a terminal. Read them with `gateway \
              marketplace status`, then add `--accept-terms {version}`."
         )));
     }
-    let typed = typed(&format!("{terms}\n\nDo you accept these terms? (yes/no): "))?;
+    let typed = prompt_line(&format!("{terms}\n\nDo you accept these terms? (yes/no): "))?;
     Ok(matches!(typed.trim().to_lowercase().as_str(), "yes" | "y"))
 }
 
 /// Prompts for one line of input.
-fn typed(question: &str) -> Result<String, Failure> {
+fn prompt_line(question: &str) -> Result<String, Failure> {
     let mut typed = String::new();
     let asked = write!(stderr(), "{question}").and_then(|()| stderr().flush());
     asked.and_then(|()| stdin().lock().read_line(&mut typed)).map_err(Failure::io)?;

@@ -2,9 +2,9 @@
 
 use super::Context;
 use super::client::Call;
-use super::describe::{amount, described, for_models, label};
+use super::describe::{amount, label, models_suffix, render_fields};
 use super::failure::Failure;
-use super::key::created;
+use super::key::render_created;
 use super::output::{cell, table};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -16,20 +16,20 @@ use std::time::Duration;
                         gateway me\n  \
                         gateway me create-key laptop --expires 30d")]
 pub(super) struct MeArgs {
-    /// Your API key. We recommend setting it with the environment variable instead of this option. For a local gateway,
-    /// defaults to the key in ./data/dev/key.
+    /// Your API key. We recommend setting the key with the environment variable instead of this option. For a local
+    /// gateway, defaults to the key in ./data/dev/key.
     #[arg(long, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<String>,
     /// Read your API key from this file.
     #[arg(long, value_name = "PATH", conflicts_with = "api_key")]
     key_file: Option<PathBuf>,
     #[command(subcommand)]
-    run: Option<OwnCommand>,
+    run: Option<MeCommand>,
 }
 
 /// The self-service commands for signed-in users.
 #[derive(Debug, Subcommand)]
-enum OwnCommand {
+enum MeCommand {
     /// List your API keys.
     Keys,
     /// Create an API key for yourself. The secret is shown only once.
@@ -82,14 +82,14 @@ impl MeArgs {
         let client = &context.client;
         let call = match &self.run {
             None => {
-                let me: Value = client.own().await?;
-                return context.output.show(&me, shown);
+                let me: Value = client.fetch_me().await?;
+                return context.output.show(&me, render);
             }
-            Some(OwnCommand::Keys) => {
+            Some(MeCommand::Keys) => {
                 let keys: Value = client.json(Call::get(&["me", "keys"])).await?;
                 return context.output.show(&keys, own_keys);
             }
-            Some(OwnCommand::CreateKey { name, models, tag, expires_in }) => {
+            Some(MeCommand::CreateKey { name, models, tag, expires_in }) => {
                 let mut body = json!({ "name": name });
                 if !models.is_empty() {
                     body["models"] = json!(models);
@@ -101,22 +101,22 @@ impl MeArgs {
                     body["expires_in_s"] = json!(span.as_secs());
                 }
                 let made: Value = client.json(Call::post(&["me", "keys"], &body)).await?;
-                return context.output.show(&made, created);
+                return context.output.show(&made, render_created);
             }
-            Some(OwnCommand::RotateKey { key }) => {
+            Some(MeCommand::RotateKey { key }) => {
                 let path = ["me", "keys", key, "rotate"];
                 let renewed: Value = client.json(Call::post(&path, &json!({}))).await?;
-                return context.output.show(&renewed, created);
+                return context.output.show(&renewed, render_created);
             }
-            Some(OwnCommand::RevokeKey { key }) => {
+            Some(MeCommand::RevokeKey { key }) => {
                 context.confirm(&format!("This permanently revokes API key \"{key}\""), key)?;
                 let ended: Value = client.json(Call::delete(&["me", "keys", key])).await?;
-                return context.output.show(&ended, described);
+                return context.output.show(&ended, render_fields);
             }
-            Some(OwnCommand::Team { team }) => Call::post(&["me", "team"], &json!({ "team": team })),
+            Some(MeCommand::Team { team }) => Call::post(&["me", "team"], &json!({ "team": team })),
         };
         let done: Value = client.json(call).await?;
-        context.output.show(&done, described)
+        context.output.show(&done, render_fields)
     }
 }
 
@@ -134,7 +134,7 @@ fn own_keys(keys: &Value) -> String {
     format!("{}\n\n{may}", table(&["NAME", "PREFIX", "CREATED", "EXPIRES"], rows))
 }
 
-fn shown(me: &Value) -> String {
+fn render(me: &Value) -> String {
     let rows = |name: &str| me[name].as_array().cloned().unwrap_or_default();
     let whose = |limit: &Value| match limit["whose"]["of"].as_str() {
         Some("key") => "this key".to_owned(),
@@ -144,7 +144,7 @@ fn shown(me: &Value) -> String {
     let limits = rows("limits").into_iter().map(|limit| match limit["quota"].as_str() {
         Some(name) => {
             let [used, left, most] = ["used", "left", "limit"].map(|field| amount(name, &limit[field]));
-            [whose(&limit), label(name) + &for_models(&limit), used, left, most, cell(&limit["resets_at"])]
+            [whose(&limit), label(name) + &models_suffix(&limit), used, left, most, cell(&limit["resets_at"])]
         }
         None => {
             let name = cell(&limit["limit_of"]);

@@ -7,7 +7,7 @@ use super::failure::Failure;
 use super::limits::count;
 use super::output::{cell, table};
 use super::pool::{self, PoolCommand};
-use super::price::{self, PriceCommand, per_1k};
+use super::price::{self, PriceCommand, parse_token_price};
 use super::replica::ReplicaCommand;
 use super::target::{TargetCommand, read_key};
 use super::time_range::entries;
@@ -18,12 +18,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The timeout for testing a model's providers. Each provider is called three times.
-const TRIAL_WITHIN: Duration = Duration::from_secs(130);
+const TEST_TIMEOUT: Duration = Duration::from_secs(130);
 
-const PROVIDER: &str = "Provider";
-const CLOUD: &str = "Cloud provider";
-const LIMITS: &str = "Rate limits";
-const PRICE: &str = "Price";
+const PROVIDER_HEADING: &str = "Provider";
+const CLOUD_HEADING: &str = "Cloud provider";
+const LIMITS_HEADING: &str = "Rate limits";
+const PRICE_HEADING: &str = "Price";
 
 const CREATE_EXAMPLES: &str = r"Examples:
   gateway model create gpt-5 --key-file openai.key
@@ -68,8 +68,8 @@ pub(super) enum ModelCommand {
         /// Model name or wildcard pattern.
         model: String,
     },
-    /// Test a model by sending non-streaming, streaming and tool-calling requests to each of its targets. Exits with
-    /// code 3 if any request fails.
+    /// Test a model by sending non-streaming, streaming and tool-calling requests to each of its targets (provider
+    /// endpoints). Exits with code 3 if any request fails.
     #[command(after_help = "Examples:\n  gateway model test gpt-5")]
     Test {
         /// Model name.
@@ -101,12 +101,12 @@ pub(super) enum ModelCommand {
         #[command(subcommand)]
         run: AliasCommand,
     },
-    /// Show, open and close circuit breakers.
+    /// Manage circuit breakers, which stop requests to failing targets (provider endpoints).
     Circuit {
         #[command(subcommand)]
         run: CircuitCommand,
     },
-    /// List the replicas of self-hosted models, and reserve capacity for teams.
+    /// List the replicas (server instances) of self-hosted models, and reserve capacity for teams.
     Replica {
         #[command(subcommand)]
         run: ReplicaCommand,
@@ -119,13 +119,13 @@ pub(super) struct ModelArgs {
     upstream: UpstreamArgs,
     /// Price in USD per million input tokens, e.g. 2.5. Setting this option replaces all of the model's existing
     /// prices.
-    #[arg(long, value_name = "USD", value_parser = per_1k, requires = "output_price", help_heading = PRICE)]
+    #[arg(long, value_name = "USD", value_parser = parse_token_price, requires = "output_price", help_heading = PRICE_HEADING)]
     input_price: Option<u64>,
     /// Price in USD per million output tokens, e.g. 10.
-    #[arg(long, value_name = "USD", value_parser = per_1k, requires = "input_price", help_heading = PRICE)]
+    #[arg(long, value_name = "USD", value_parser = parse_token_price, requires = "input_price", help_heading = PRICE_HEADING)]
     output_price: Option<u64>,
     /// Price in USD per million input tokens read from the provider's prompt cache. Defaults to the input price.
-    #[arg(long, value_name = "USD", value_parser = per_1k, requires = "input_price", help_heading = PRICE)]
+    #[arg(long, value_name = "USD", value_parser = parse_token_price, requires = "input_price", help_heading = PRICE_HEADING)]
     cached_input_price: Option<u64>,
     /// Comma-separated list of fallback models to try in order if this model fails. Pass an empty string to remove all
     /// fallbacks.
@@ -144,50 +144,51 @@ pub(super) struct ModelArgs {
 pub(super) struct UpstreamArgs {
     /// Base URL of the provider's API, including the version, e.g. `https://api.openai.com/v1`. Not required if you use
     /// `--auth` or a well-known model name such as gpt-5.
-    #[arg(long, alias = "url", value_name = "URL", help_heading = PROVIDER)]
+    #[arg(long, alias = "url", value_name = "URL", help_heading = PROVIDER_HEADING)]
     base_url: Option<String>,
     /// API format that the provider uses. `loopback` is a built-in mock provider for testing.
-    #[arg(long, alias = "dialect", value_enum, value_name = "FORMAT", help_heading = PROVIDER)]
+    #[arg(long, alias = "dialect", value_enum, value_name = "FORMAT", help_heading = PROVIDER_HEADING)]
     api_format: Option<DialectArg>,
     /// Model name to send to the provider, if it differs from the name that clients request.
-    #[arg(long, value_name = "NAME", help_heading = PROVIDER)]
+    #[arg(long, value_name = "NAME", help_heading = PROVIDER_HEADING)]
     upstream_model: Option<String>,
     /// File that contains the provider API key. Use `-` to read the key from standard input.
-    #[arg(long, value_name = "PATH", conflicts_with = "secret", help_heading = PROVIDER)]
+    #[arg(long, value_name = "PATH", conflicts_with = "secret", help_heading = PROVIDER_HEADING)]
     key_file: Option<PathBuf>,
     /// Name of the secret that contains the provider API key, as defined in the `[secrets]` section of the
     /// configuration file.
-    #[arg(long, value_name = "NAME", help_heading = PROVIDER)]
+    #[arg(long, value_name = "NAME", help_heading = PROVIDER_HEADING)]
     secret: Option<String>,
     /// Cloud platform that hosts the model: `google` (Vertex AI), `azure` (Azure OpenAI, Microsoft Foundry), `aws`
     /// (Bedrock) or `key` (API key only, no cloud platform). If you do not supply a provider API key, each node
     /// authenticates with its own cloud identity.
-    #[arg(long, value_enum, value_name = "CLOUD", help_heading = CLOUD)]
+    #[arg(long, value_enum, value_name = "CLOUD", help_heading = CLOUD_HEADING)]
     auth: Option<AuthArg>,
     /// Region where the model runs: a cloud region such as us-east-1, or your own label such as eu.
-    #[arg(long, value_name = "REGION", help_heading = CLOUD)]
+    #[arg(long, value_name = "REGION", help_heading = CLOUD_HEADING)]
     region: Option<String>,
     /// Google Cloud project ID. Defaults to the project that the node runs in.
-    #[arg(long, value_name = "ID", help_heading = CLOUD)]
+    #[arg(long, value_name = "ID", help_heading = CLOUD_HEADING)]
     project: Option<String>,
     /// Azure resource name.
-    #[arg(long, value_name = "NAME", help_heading = CLOUD)]
+    #[arg(long, value_name = "NAME", help_heading = CLOUD_HEADING)]
     resource: Option<String>,
-    /// Identity to assume: a Google service account, the client ID of an Azure identity, or an AWS role ARN.
-    #[arg(long, value_name = "ROLE", help_heading = CLOUD)]
+    /// Cloud identity that the gateway uses to call the provider: a Google service account, the client ID of an Azure
+    /// identity, or an AWS role ARN.
+    #[arg(long, value_name = "ROLE", help_heading = CLOUD_HEADING)]
     role: Option<String>,
     /// Deployment type, which determines where requests are processed. Applies to Azure deployments and custom Bedrock
     /// inference profiles.
-    #[arg(long, value_name = "TYPE", value_parser = ["global", "data_zone", "regional"], help_heading = CLOUD)]
+    #[arg(long, value_name = "TYPE", value_parser = ["global", "data_zone", "regional"], help_heading = CLOUD_HEADING)]
     deployment_type: Option<String>,
     /// Maximum requests per minute. 0 means unlimited.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = LIMITS)]
+    #[arg(long, value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
     rpm: Option<u64>,
     /// Maximum tokens per minute, e.g. 500k or 2M. 0 means unlimited.
-    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = LIMITS)]
+    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
     tpm: Option<u64>,
     /// Maximum concurrent requests. 0 means unlimited.
-    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = LIMITS)]
+    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
     concurrency: Option<u64>,
     /// Set any other `[provider.local.NAME]` setting, e.g. `max_context_length=200000`. Pass an empty value to reset
     /// the setting. Can be repeated.
@@ -257,7 +258,7 @@ impl ModelCommand {
         match self {
             ModelCommand::List => {
                 let all: Value = context.client.json(Call::get(&["models"])).await?;
-                context.output.show(&all, listed)
+                context.output.show(&all, render_list)
             }
             ModelCommand::Show { model } => show(context, &model).await,
             ModelCommand::Create { model, what } => what.apply(context, &model, true).await,
@@ -271,9 +272,9 @@ impl ModelCommand {
                 })
             }
             ModelCommand::Test { model } => {
-                let client = context.client.patient(TRIAL_WITHIN);
+                let client = context.client.with_min_timeout(TEST_TIMEOUT);
                 let tried: Value = client.json(Call::post(&["models", &model], &json!({}))).await?;
-                context.output.show(&tried, |tried| trials(&tried["tried"]))?;
+                context.output.show(&tried, |tried| render_test_results(&tried["tried"]))?;
                 let calls = entries(&tried, "tried").flat_map(|one| entries(one, "calls"));
                 let passed: Vec<bool> = calls.map(|call| call["works"] == true).collect();
                 match passed.iter().filter(|passed| !**passed).count() {
@@ -303,7 +304,7 @@ async fn show(context: &Context, model: &str) -> Result<(), Failure> {
         if let Ok(price) = price::current(context, model).await {
             extra.push(["price".to_owned(), price]);
         }
-        if let Ok(circuits) = circuit::all(context).await {
+        if let Ok(circuits) = circuit::fetch_all(context).await {
             let states = entries(&shown, "targets").filter_map(|target| {
                 let found = circuits.iter().find(|circuit| target["name"] == circuit.target.as_str())?;
                 Some(["circuit breaker".to_owned(), format!("{}: {}", found.target, circuit::state(found))])
@@ -311,7 +312,7 @@ async fn show(context: &Context, model: &str) -> Result<(), Failure> {
             extra.extend(states);
         }
     }
-    context.output.show(&shown, |shown| described(shown, extra))
+    context.output.show(&shown, |shown| render_model(shown, extra))
 }
 
 impl ModelArgs {
@@ -342,12 +343,12 @@ impl ModelArgs {
         dry_run["dry_run"] = true.into();
         let checked = context.client.json::<Value>(Call::put(&path, &dry_run)).await;
         checked
-            .map_err(|failure| failure.prefixed("Nothing was changed, because the price could not be validated."))?;
+            .map_err(|failure| failure.with_prefix("Nothing was changed, because the price could not be validated."))?;
         let mut shown: Value = if is_price_only {
             // A model from the configuration file can get a price without `--over-file`.
             context.client.json(Call::get(&["models", model])).await?
         } else {
-            save(context, model, &body).await.map_err(|failure| failure.followed_by("The price was not set."))?
+            save(context, model, &body).await.map_err(|failure| failure.with_suffix("The price was not set."))?
         };
         shown["price"] = match context.client.json(Call::put(&path, &price)).await {
             Ok(set) => set,
@@ -355,7 +356,7 @@ impl ModelArgs {
             Err(failure) => return Err(price_step_failed(failure, model, is_new)),
         };
         let row = ["price".to_owned(), price::summary(&shown["price"])];
-        context.output.show(&shown, |shown| described(shown, vec![row]))
+        context.output.show(&shown, |shown| render_model(shown, vec![row]))
     }
 }
 
@@ -364,15 +365,15 @@ fn price_step_failed(failure: Failure, model: &str, is_new: bool) -> Failure {
     let saved = if is_new { "created" } else { "updated" };
     let outcome = if matches!(failure, Failure::OutcomeUnknown(_)) { "may not have been" } else { "was not" };
     failure
-        .prefixed(&format!("Model \"{model}\" was {saved} with all other settings, but its price {outcome} set."))
-        .followed_by(&format!(
+        .with_prefix(&format!("Model \"{model}\" was {saved} with all other settings, but its price {outcome} set."))
+        .with_suffix(&format!(
             "To set the price, run `gateway model price set {model} --input-price USD --output-price USD`."
         ))
 }
 
 /// Changes a model and returns its new state.
 async fn save(context: &Context, model: &str, body: &Value) -> Result<Value, Failure> {
-    let client = context.client.patient(TRIAL_WITHIN);
+    let client = context.client.with_min_timeout(TEST_TIMEOUT);
     let saved = client.json(Call::put(&["models", model], body)).await;
     // Only the gateway knows whether it can infer the URL from the model's name or from its own configuration.
     let settings = body.get("target").or_else(|| body.get("set").filter(|_| body["new"] == true));
@@ -391,17 +392,17 @@ async fn save(context: &Context, model: &str, body: &Value) -> Result<Value, Fai
 /// Changes a model and prints its new state.
 pub(super) async fn put(context: &Context, model: &str, body: &Value) -> Result<(), Failure> {
     let shown = save(context, model, body).await?;
-    context.output.show(&shown, |shown| described(shown, Vec::new()))
+    context.output.show(&shown, |shown| render_model(shown, Vec::new()))
 }
 
-fn listed(all: &Value) -> String {
+fn render_list(all: &Value) -> String {
     let models = entries(all, "models").map(|model| {
         let urls: Vec<String> = entries(model, "targets").map(|target| cell(&target["base_url"])).collect();
         let has_price = if model["has_price"] == true { "yes" } else { "no" };
-        let limits = pool::limits_in(cell(&model["name"]), model);
+        let limits = pool::read_limits(cell(&model["name"]), model);
         [
             cell(&model["name"]),
-            from(&model["from"]),
+            origin_label(&model["from"]),
             urls.join(" "),
             cell(&model["fallback"]),
             has_price.to_owned(),
@@ -425,11 +426,11 @@ fn listed(all: &Value) -> String {
 
 fn alias_table(aliases: &Value) -> String {
     let rows = aliases.as_array().into_iter().flatten();
-    let rows = rows.map(|alias| [cell(&alias["alias"]), cell(&alias["model"]), from(&alias["from"])]);
+    let rows = rows.map(|alias| [cell(&alias["alias"]), cell(&alias["model"]), origin_label(&alias["from"])]);
     table(&["ALIAS", "MODEL", "SOURCE"], rows)
 }
 
-fn from(origin: &Value) -> String {
+fn origin_label(origin: &Value) -> String {
     match origin.as_str() {
         Some("file") => "config file",
         Some("cluster") => "cluster",
@@ -440,8 +441,9 @@ fn from(origin: &Value) -> String {
 }
 
 /// Formats a model's settings, followed by the `extra` rows, its limits and any test results.
-fn described(shown: &Value, extra: Vec<[String; 2]>) -> String {
-    let mut rows = vec![["model".to_owned(), cell(&shown["name"])], ["source".to_owned(), from(&shown["from"])]];
+fn render_model(shown: &Value, extra: Vec<[String; 2]>) -> String {
+    let mut rows =
+        vec![["model".to_owned(), cell(&shown["name"])], ["source".to_owned(), origin_label(&shown["from"])]];
     for (key, value) in shown["set"].as_object().into_iter().flatten() {
         if key != "targets" {
             rows.push([key.clone(), cell(value)]);
@@ -457,16 +459,16 @@ fn described(shown: &Value, extra: Vec<[String; 2]>) -> String {
     rows.extend(extra);
     let name = cell(&shown["name"]);
     let targets = shown["targets"].as_array().into_iter().flatten();
-    let targets = targets.map(|target| pool::limits_in(format!("{name}@{}", cell(&target["name"])), target));
-    let pools: Vec<_> = std::iter::once(pool::limits_in(name.clone(), shown)).chain(targets).collect();
+    let targets = targets.map(|target| pool::read_limits(format!("{name}@{}", cell(&target["name"])), target));
+    let pools: Vec<_> = std::iter::once(pool::read_limits(name.clone(), shown)).chain(targets).collect();
     let mut text = table(&[], rows);
     if pools.iter().any(|pool| !pool.sources.is_empty()) {
         text = format!("{text}\n\n{}", pool::limit_table(&pools));
     }
-    if shown["tried"].is_array() { format!("{text}\n\n{}", trials(&shown["tried"])) } else { text }
+    if shown["tried"].is_array() { format!("{text}\n\n{}", render_test_results(&shown["tried"])) } else { text }
 }
 
-fn trials(tried: &Value) -> String {
+fn render_test_results(tried: &Value) -> String {
     let rows = tried.as_array().into_iter().flatten().flat_map(|one| {
         let calls = one["calls"].as_array().into_iter().flatten();
         calls.map(|call| {

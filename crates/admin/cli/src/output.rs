@@ -36,11 +36,11 @@ impl Output {
     /// Prints the notes of a response, which flag applied changes that may be mistakes.
     pub(super) fn notes(&self, shown: &Value) -> Result<(), Failure> {
         let mut notes = shown["notes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        notes.try_for_each(|note| self.say(&format!("Note: {}", plain(note))))
+        notes.try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
     }
 
     /// Prints a progress message to standard error if the output is human-readable.
-    pub(super) fn say(&self, text: &str) -> Result<(), Failure> {
+    pub(super) fn progress(&self, text: &str) -> Result<(), Failure> {
         if self.is_table() { writeln!(std::io::stderr(), "{text}").map_err(Failure::io) } else { Ok(()) }
     }
 
@@ -91,7 +91,7 @@ pub(super) fn cell(value: &Value) -> String {
 }
 
 /// Replaces control characters, so that client-supplied text cannot control the terminal.
-pub(super) fn plain(text: &str) -> String {
+pub(super) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
@@ -102,7 +102,7 @@ pub(super) fn wall_us(timestamp: &str) -> Option<u64> {
 
 /// Formats an RFC 3339 timestamp for people. Other text is unchanged.
 pub(super) fn time_text(timestamp: &str) -> String {
-    wall_us(timestamp).map_or_else(|| plain(timestamp), base::format::time)
+    wall_us(timestamp).map_or_else(|| sanitize(timestamp), base::format::time)
 }
 
 /// Formats a number for a table cell. A missing value is shown as a dash.

@@ -11,8 +11,8 @@ use clap::{Args, Subcommand};
 use gateway_config::DegradedMode;
 use serde_json::Value;
 
-const TOKENS: &str = "Token limits";
-const REQUESTS: &str = "Request limits";
+const TOKENS_HEADING: &str = "Token limits";
+const REQUESTS_HEADING: &str = "Request limits";
 
 const UPDATE_EXAMPLES: &str = "Examples:
   gateway model limits update gpt-5 --rpm 500 --tpm 2M
@@ -23,7 +23,7 @@ const UPDATE_EXAMPLES: &str = "Examples:
 pub(super) enum PoolCommand {
     /// List the effective limits and current usage of each model, and show where each limit is set.
     List,
-    /// Show the effective limits of a model or target, and where each limit is set.
+    /// Show the effective limits of a model or target (provider endpoint), and where each limit is set.
     Show {
         /// Model name, wildcard pattern, or MODEL@TARGET.
         model: String,
@@ -48,40 +48,40 @@ pub(super) enum PoolCommand {
 #[group(required = true, multiple = true)]
 pub(super) struct Limits {
     /// Maximum requests per minute.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS)]
+    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
     rpm: Option<u64>,
     /// Maximum requests per second.
-    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "rpm", help_heading = REQUESTS)]
+    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "rpm", help_heading = REQUESTS_HEADING)]
     rps: Option<u64>,
     /// Maximum concurrent requests.
-    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = REQUESTS)]
+    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
     concurrency: Option<u64>,
     /// Maximum number of requests in a burst. Use 0 for the default, which is the number of requests that the rate
     /// limit allows in one second.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS)]
+    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
     burst_requests: Option<u64>,
     /// Maximum tokens per minute, e.g. 500k or 2M.
-    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS)]
+    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     tpm: Option<u64>,
     /// Maximum tokens per second.
-    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "tpm", help_heading = TOKENS)]
+    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "tpm", help_heading = TOKENS_HEADING)]
     tokens_per_sec: Option<u64>,
     /// Maximum input tokens per minute, for providers that limit input and output separately.
-    #[arg(long, alias = "input-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS)]
+    #[arg(long, alias = "input-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     input_tpm: Option<u64>,
     /// Maximum output tokens per minute, for providers that limit input and output separately.
-    #[arg(long, alias = "output-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS)]
+    #[arg(long, alias = "output-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     output_tpm: Option<u64>,
     /// Maximum context length per request, counting both input and output tokens.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS)]
+    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     context: Option<u64>,
     /// Maximum number of tokens in a burst. Use 0 for the default, which is the number of tokens that the rate limit
     /// allows in four seconds.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS)]
+    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     burst_tokens: Option<u64>,
-    /// How a node handles requests when it cannot reach a majority of the cluster: `fail_closed` (reject requests),
-    /// `fair_share` (serve requests up to the node's share of the limits) or `fail_open` (serve requests without
-    /// enforcing any limits).
+    /// How a node handles requests when it cannot reach a majority of the cluster. `fail_closed` rejects requests.
+    /// `fair_share` serves requests up to the node's share of the limits. `fail_open` serves requests without enforcing
+    /// any limits.
     #[arg(long, value_name = "MODE", value_parser = mode)]
     degraded_mode: Option<DegradedMode>,
     /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts only
@@ -176,7 +176,7 @@ pub(super) fn show(pools: &[PoolView]) -> String {
                 pool.usage.waiting.to_string(),
                 pool.in_file.map_or_else(|| "-".to_owned(), |_| "differs".to_owned()),
                 provider(pool),
-                by_time(pool),
+                scheduled_limits(pool),
                 sources(pool),
             ]
         }),
@@ -184,7 +184,7 @@ pub(super) fn show(pools: &[PoolView]) -> String {
 }
 
 /// Reads the limits of a model or a target from a response of `/models`.
-pub(super) fn limits_in(name: String, shown: &Value) -> PoolView {
+pub(super) fn read_limits(name: String, shown: &Value) -> PoolView {
     PoolView {
         model: name,
         limits: serde_json::from_value(shown["limits"].clone()).unwrap_or_default(),
@@ -197,7 +197,7 @@ pub(super) fn limits_in(name: String, shown: &Value) -> PoolView {
 /// Returns a table with one row for each limit.
 pub(super) fn limit_table(pools: &[PoolView]) -> String {
     let rows = pools.iter().flat_map(|pool| {
-        pool.described_limits().into_iter().map(|[limit, value, source]| [pool.model.clone(), limit, value, source])
+        pool.describe_limits().into_iter().map(|[limit, value, source]| [pool.model.clone(), limit, value, source])
     });
     let rows: Vec<_> = rows.collect();
     if rows.is_empty() {
@@ -254,7 +254,7 @@ fn provider(pool: &PoolView) -> String {
 }
 
 /// Lists the limits that schedules affect. The API keeps the released term "time rule".
-fn by_time(pool: &PoolView) -> String {
+fn scheduled_limits(pool: &PoolView) -> String {
     let set_by =
         pool.set_by.iter().map(|(limit, from)| format!("{limit}: {}", from.replacen("time rule", "schedule", 1)));
     let set_by = set_by.collect::<Vec<_>>().join("; ");

@@ -5,8 +5,8 @@
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{Output, cell, table};
-use super::time_range::{RecordedTime, awaited, entries, money, span, time_of};
-use super::{Command, Context, Format, Run, help};
+use super::time_range::{TimeRangeArgs, entries, format_range, format_usd, send_with_spinner, span};
+use super::{Command, Context, Format, TopLevelCommand, help};
 use base::format::plural;
 use clap::{Args, Parser};
 use serde_json::Value;
@@ -15,7 +15,7 @@ use serde_json::Value;
 const LINES_MAX: usize = 20;
 
 /// The commands that can be previewed, by their current names.
-const KNOWN: [&str; 9] = [
+const SUPPORTED_COMMANDS: [&str; 9] = [
     "model limits update",
     "model limits delete",
     "key update",
@@ -34,12 +34,12 @@ const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct PreviewArgs {
-    /// Command to preview without applying it, in quotes. Supports commands that change limits, priorities or
+    /// Command to preview, in quotes. Its changes are not applied. Supports commands that change limits, priorities or
     /// schedules. Pass multiple commands to preview their combined effect.
     #[arg(value_name = "COMMAND", required = true)]
     commands: Vec<String>,
     #[command(flatten)]
-    time: RecordedTime,
+    time: TimeRangeArgs,
 }
 
 impl PreviewArgs {
@@ -50,9 +50,10 @@ impl PreviewArgs {
         }
         let mut body = self.time.body();
         body["changes"] = changes.into();
-        let mut preview = awaited(context, Call::post(&["preview"], &body), "Replaying recorded requests").await?;
+        let mut preview =
+            send_with_spinner(context, Call::post(&["preview"], &body), "Replaying recorded requests").await?;
         preview["commands"] = self.commands.into();
-        context.output.show(&preview, shown)?;
+        context.output.show(&preview, render)?;
         context.output.notes(&preview)
     }
 }
@@ -66,10 +67,10 @@ async fn change(context: &Context, typed: &str) -> Result<Value, Failure> {
         Failure::Usage(format!(
             "`{typed}` cannot be previewed, because it does not change a limit. You can preview these commands: \
              `{}`.",
-            KNOWN.join("`, `")
+            SUPPORTED_COMMANDS.join("`, `")
         ))
     };
-    if !KNOWN.contains(&help::resolve(&words).as_str()) {
+    if !SUPPORTED_COMMANDS.contains(&help::resolve(&words).as_str()) {
         return Err(unknown());
     }
     let command = Command::try_parse_from(["gateway"].into_iter().chain(words));
@@ -77,24 +78,24 @@ async fn change(context: &Context, typed: &str) -> Result<Value, Failure> {
         let error = error.to_string();
         Failure::Usage(format!("Invalid command `{typed}`: {}", error.trim_start_matches("error: ").trim_end()))
     })?;
-    let (client, kept) = context.client.keeping_changes();
+    let (client, kept) = context.client.capture_changes();
     let context = Context { client, output: Output::new(Format::Json), yes: true, confirmed: None };
     let ended = match command.run {
-        Run::Model { run } => run.run(&context).await,
-        Run::Pool { run } => run.run(&context).await,
-        Run::Key { run } => run.run(&context).await,
-        Run::User { run } => run.run(&context).await,
-        Run::Team { run } => run.run(&context).await,
-        Run::Quota { run } => run.run(&context).await,
-        Run::Profile { run } => run.run(&context).await,
-        Run::Schedule { run } => run.run(&context).await,
+        TopLevelCommand::Model { run } => run.run(&context).await,
+        TopLevelCommand::Pool { run } => run.run(&context).await,
+        TopLevelCommand::Key { run } => run.run(&context).await,
+        TopLevelCommand::User { run } => run.run(&context).await,
+        TopLevelCommand::Team { run } => run.run(&context).await,
+        TopLevelCommand::Quota { run } => run.run(&context).await,
+        TopLevelCommand::Profile { run } => run.run(&context).await,
+        TopLevelCommand::Schedule { run } => run.run(&context).await,
         _ => Ok(()),
     };
     kept.get().cloned().ok_or_else(|| ended.err().unwrap_or_else(unknown))
 }
 
-fn shown(preview: &Value) -> String {
-    let head = format!("{}\n{}", time_of(preview), cell(&preview["summary"]));
+fn render(preview: &Value) -> String {
+    let head = format!("{}\n{}", format_range(preview), cell(&preview["summary"]));
     if preview["all"]["requests"] == 0 {
         return head;
     }
@@ -123,7 +124,7 @@ fn shown(preview: &Value) -> String {
             each("refused", &cell),
             each("wait_median_ms", &wait),
             each("wait_p95_ms", &wait),
-            each("cost_nano_usd", &money),
+            each("cost_nano_usd", &format_usd),
         ]
     };
     let rows = entries(preview, "keys").take(LINES_MAX).chain([&preview["all"]]).map(row);

@@ -11,7 +11,7 @@ use super::time_range::entries;
 use super::{Context, corrections};
 use clap::Subcommand;
 use serde_json::{Value, json};
-pub(super) use set::per_1k;
+pub(super) use set::parse_token_price;
 use std::path::PathBuf;
 
 const SET_EXAMPLES: &str = "Examples:
@@ -63,9 +63,9 @@ pub(super) enum PriceCommand {
 
 /// Formats the input and output price for one line of text.
 pub(super) fn summary(price: &Value) -> String {
-    match display::usual(price) {
+    match display::standard_prices(price) {
         _ if price["free"] == true => "free".to_owned(),
-        [input, output, _] if input == "$0" && output == "$0" => display::more(price),
+        [input, output, _] if input == "$0" && output == "$0" => display::extra_prices(price),
         [input, output, _] => format!("{input} input, {output} output per million tokens"),
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn summary(price: &Value) -> String {
 /// Describes the price that applies to a model now.
 pub(super) async fn current(context: &Context, model: &str) -> Result<String, Failure> {
     let listed: Value = context.client.json(Call::get(&["prices"])).await?;
-    Ok(match in_effect(&listed, model, base::clock::wall_us()) {
+    Ok(match active_price(&listed, model, base::clock::wall_us()) {
         Some(price) => summary(price),
         None if entries(&listed, "without_price").any(|name| name == model) => "not set".to_owned(),
         // The price belongs to a target, an upstream model or each model behind a pattern.
@@ -82,7 +82,7 @@ pub(super) async fn current(context: &Context, model: &str) -> Result<String, Fa
 }
 
 /// Returns the newest stored price that has started, or else the first undated one: configured, then built in.
-fn in_effect<'a>(listed: &'a Value, model: &str, now_us: u64) -> Option<&'a Value> {
+fn active_price<'a>(listed: &'a Value, model: &str, now_us: u64) -> Option<&'a Value> {
     let prices: Vec<&Value> = entries(listed, "prices").filter(|price| price["model"] == model).collect();
     let dated = prices.iter().filter_map(|price| Some((super::output::wall_us(price["from"].as_str()?)?, *price)));
     let newest = dated.filter(|(from_us, _)| *from_us <= now_us).max_by_key(|(from_us, _)| *from_us);
@@ -99,14 +99,17 @@ impl PriceCommand {
                 // List each model without a price as a row with empty price columns.
                 let without = without.map(|model| json!({ "model": model, "from": null, "source": null }));
                 prices.as_array_mut().into_iter().for_each(|prices| prices.extend(without.clone()));
-                context.output.show(&prices, |prices| display::listed(prices.as_array().map_or(&[], Vec::as_slice)))
+                context
+                    .output
+                    .show(&prices, |prices| display::render_list(prices.as_array().map_or(&[], Vec::as_slice)))
             }
             PriceCommand::Set(args) => {
                 let path = ["prices", &args.model];
                 let call = Call::put(&path, &args.body());
-                let mut set: Value = context.client.json(if args.dry_run { call.patient() } else { call }).await?;
+                let mut set: Value =
+                    context.client.json(if args.dry_run { call.with_long_timeout() } else { call }).await?;
                 if set["correction"].is_u64()
-                    && let Some(done) = corrections::follow(context, &set["correction"]).await?
+                    && let Some(done) = corrections::wait_for_completion(context, &set["correction"]).await?
                 {
                     set["corrected"] = done;
                 }
@@ -115,13 +118,13 @@ impl PriceCommand {
                         .get("preview")
                         .map(corrections::preview)
                         .or_else(|| set.get("corrected").map(corrections::months));
-                    display::listed(std::slice::from_ref(set))
+                    display::render_list(std::slice::from_ref(set))
                         + &more.map(|more| format!("\n\n{more}")).unwrap_or_default()
                 })?;
                 context.output.notes(&set)
             }
             PriceCommand::Import { file, all, replace, dry_run } => {
-                import::run(context, &file, &import::Choice { all, replace, dry_run }).await
+                import::run(context, &file, &import::PriceImportOptions { all, replace, dry_run }).await
             }
             PriceCommand::Update { accept } => import::update(context, accept).await,
             PriceCommand::Builtin { action } => builtin::run(context, action).await,
@@ -145,8 +148,8 @@ mod tests {
             { "model": "m", "from": null, "id": "configured" },
         ] });
         let at =
-            |seconds: u64| in_effect(&listed, "m", seconds * 1_000_000).unwrap()["id"].as_str().unwrap().to_owned();
+            |seconds: u64| active_price(&listed, "m", seconds * 1_000_000).unwrap()["id"].as_str().unwrap().to_owned();
         assert_eq!([5, 20, 21].map(at), ["configured", "first", "second"]);
-        assert_eq!(in_effect(&listed, "other", 0), None);
+        assert_eq!(active_price(&listed, "other", 0), None);
     }
 }

@@ -11,7 +11,8 @@ use serde_json::Value;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ProfileCommand {
-    /// Create or update a limit profile. Changes apply to every API key, user and team that uses the profile.
+    /// Create or update a limit profile (a reusable set of limits). Changes apply to every API key, user and team that
+    /// uses the profile.
     #[command(after_help = "Examples:\n  \
                             gateway profile set engineer --rpm 120 --budget-usd 50")]
     Set {
@@ -43,11 +44,11 @@ impl ProfileCommand {
                     body["allowed_ips"] = super::key::allowed_ips(entries);
                 }
                 let set: Value = context.client.json(Call::put(&["profiles", &profile], &body)).await?;
-                context.output.show(&set, |set| listed(std::slice::from_ref(set)))
+                context.output.show(&set, |set| render_list(std::slice::from_ref(set)))
             }
             ProfileCommand::List => {
                 let all: Value = context.client.json(Call::get(&["profiles"])).await?;
-                context.output.show(&all, |all| listed(all["profiles"].as_array().map_or(&[], Vec::as_slice)))
+                context.output.show(&all, |all| render_list(all["profiles"].as_array().map_or(&[], Vec::as_slice)))
             }
             ProfileCommand::Delete { profile } => {
                 let removed: Value = context.client.json(Call::delete(&["profiles", &profile])).await?;
@@ -57,7 +58,7 @@ impl ProfileCommand {
     }
 }
 
-fn listed(profiles: &[Value]) -> String {
+fn render_list(profiles: &[Value]) -> String {
     let rows = profiles.iter().map(|profile| {
         let count = |kind: &str| cell(&profile["had_by"][kind]);
         [

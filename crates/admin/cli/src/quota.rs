@@ -85,7 +85,7 @@ impl QuotaCommand {
         match self {
             QuotaCommand::Show { scope: None, near } => {
                 let scopes = context.client.pages("scopes", || Call::get(&["quotas"]).query("near", near)).await?;
-                context.output.show(&scopes, |scopes| listed(scopes))
+                context.output.show(&scopes, |scopes| render_list(scopes))
             }
             QuotaCommand::Show { scope: Some(scope), .. } => show(context, Call::get(&["quotas", &scope])).await,
             QuotaCommand::Set { scope, quotas, models, keep } => {
@@ -123,11 +123,11 @@ fn delta(quota: &LimitRow, by: &str) -> Result<i64, Failure> {
 
 async fn show(context: &Context, call: Call<'_>) -> Result<(), Failure> {
     let shown: Value = context.client.json(call).await?;
-    context.output.show(&shown, |shown| listed(std::slice::from_ref(shown)))?;
+    context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))?;
     context.output.notes(&shown)
 }
 
-fn listed(scopes: &[Value]) -> String {
+fn render_list(scopes: &[Value]) -> String {
     let mut rows = Vec::new();
     for scope in scopes {
         for quota in ["quotas", "model_quotas"].into_iter().filter_map(|list| scope[list].as_array()).flatten() {
@@ -141,7 +141,7 @@ fn listed(scopes: &[Value]) -> String {
             }
             rows.push([
                 describe::scope(scope),
-                label(&name) + &describe::for_models(quota),
+                label(&name) + &describe::models_suffix(quota),
                 limit,
                 used,
                 pending,
@@ -189,7 +189,7 @@ mod tests {
     fn budgets_are_shown_in_dollars() {
         let scope = json!({ "scope": "key:0a", "quotas": [{ "quota": "budget_nano_usd", "limit": 1_500_000_000,
             "used": 20_000_000, "pending": 0, "left": 1_480_000_000, "soft": true, "resets_at": "later" }] });
-        let text = listed(&[scope]);
+        let text = render_list(&[scope]);
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words.contains("key:0a budget_usd $1.50 $0.02 $0.00 $1.48 warn later"), "{text}");
     }

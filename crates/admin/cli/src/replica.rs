@@ -12,7 +12,8 @@ const BOOK_EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReplicaCommand {
-    /// List replicas and their load. Also shows the desired replica count and the capacity reserved for teams.
+    /// List the replicas (server instances) of self-hosted models and their load. Also shows the desired replica count
+    /// and the capacity reserved for teams.
     List {
         /// Show only the replicas of this model. By default, all models are included.
         model: Option<String>,
@@ -21,14 +22,14 @@ pub(super) enum ReplicaCommand {
     #[command(after_help = "Examples:\n  gateway model replica share llama --team search --percent 30")]
     Share {
         #[command(flatten)]
-        part: Part,
+        part: GuaranteeArgs,
     },
     /// Reserve a share of a model's capacity for a team during a time window. The command fails if there is not enough
     /// capacity available.
     #[command(after_help = BOOK_EXAMPLES)]
     Book {
         #[command(flatten)]
-        part: Part,
+        part: GuaranteeArgs,
         /// Start time, e.g. 'tuesday 22:00' or 2026-12-29T22:00:00Z. Defaults to now.
         #[arg(long, value_name = "TIME")]
         from: Option<String>,
@@ -50,7 +51,7 @@ pub(super) enum ReplicaCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Part {
+pub(super) struct GuaranteeArgs {
     /// Model name.
     model: String,
     /// Team to reserve the capacity for.
@@ -63,40 +64,42 @@ pub(super) struct Part {
 
 impl ReplicaCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let (Part { model, team, percent }, from, until) = match self {
+        let (GuaranteeArgs { model, team, percent }, from, until) = match self {
             Self::List { model: None } => {
                 let all: Value = context.client.json(Call::get(&["replicas"])).await?;
-                return context.output.show(&all["models"], |all| match each(all).map(shown).collect::<Vec<_>>() {
-                    models if models.is_empty() => {
-                        "No models have replicas. To discover them, set `replicas.find` for a model.".to_owned()
+                return context.output.show(&all["models"], |all| {
+                    match array_items(all).map(render).collect::<Vec<_>>() {
+                        models if models.is_empty() => {
+                            "No models have replicas. To discover them, set `replicas.find` for a model.".to_owned()
+                        }
+                        models => models.join("\n\n"),
                     }
-                    models => models.join("\n\n"),
                 });
             }
             Self::List { model: Some(model) } => {
-                return context.output.show(&context.client.json(Call::get(&["replicas", &model])).await?, shown);
+                return context.output.show(&context.client.json(Call::get(&["replicas", &model])).await?, render);
             }
             Self::Share { part } => (part, None, None),
             Self::Book { part, from, until } => (part, from, Some(until)),
-            Self::Cancel { model, team, from } => (Part { model, team, percent: 0 }, from, None),
+            Self::Cancel { model, team, from } => (GuaranteeArgs { model, team, percent: 0 }, from, None),
         };
         let mut body = json!({ "team": team, "percent": percent, "from": from, "until": until });
         body.as_object_mut().into_iter().for_each(|body| body.retain(|_, value| !value.is_null()));
-        context.output.show(&context.client.json(Call::put(&["guarantees", &model], &body)).await?, shown)
+        context.output.show(&context.client.json(Call::put(&["guarantees", &model], &body)).await?, render)
     }
 }
 
-fn each(all: &Value) -> impl Iterator<Item = &Value> {
+fn array_items(all: &Value) -> impl Iterator<Item = &Value> {
     all.as_array().into_iter().flatten()
 }
 
-fn shown(model: &Value) -> String {
+fn render(model: &Value) -> String {
     let [name, ready, wanted, waiting] = ["model", "ready", "wanted", "waiting"].map(|field| cell(&model[field]));
     let mut parts = vec![format!("{name}: {ready} ready, {wanted} desired; queued requests: {waiting}")];
     if !model["problem"].is_null() {
         parts.push(format!("The replica list may be out of date: {}", cell(&model["problem"])));
     }
-    let replicas = each(&model["replicas"]).map(|one| {
+    let replicas = array_items(&model["replicas"]).map(|one| {
         let of = |used: &str, all: &str| format!("{}/{}", cell(&one[used]), cell(&one[all]));
         let [id, address, state, queue, ended, problem] =
             ["id", "address", "state", "engine_waiting", "ended", "problem"].map(|field| cell(&one[field]));
@@ -108,7 +111,7 @@ fn shown(model: &Value) -> String {
             replicas,
         ));
     }
-    let guarantees = each(&model["guarantees"]).map(|one| {
+    let guarantees = array_items(&model["guarantees"]).map(|one| {
         [
             cell(&one["team"]),
             format!("{}%", cell(&one["percent"])),

@@ -4,8 +4,8 @@ use super::help::is_within;
 use clap::Command;
 use store::identity::Role;
 
-const ANYBODY: &str = "No role is required to run this command.";
-const DISK: &str = "Requires direct access to the node's data directory or database.";
+const NO_ROLE_NOTE: &str = "No role is required to run this command.";
+const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data directory or database.";
 
 /// Each command with the most privileged route that it calls. The longest matching command prefix applies.
 const ROUTES: &[(&str, &str)] = &[
@@ -33,7 +33,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("profile list", "get /profiles"),
     ("import", "put /spent-elsewhere"),
     ("database status", "get /database"),
-    ("database move", DISK),
+    ("database move", DISK_ACCESS_NOTE),
     ("config", "put /config"),
     ("config history", "get /config/history"),
     ("config export", "get /config"),
@@ -51,7 +51,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("session show", "get /sessions/{*session}"),
     ("model replica", "put /guarantees/{*model}"),
     ("model replica list", "get /replicas"),
-    ("batch", ANYBODY),
+    ("batch", NO_ROLE_NOTE),
     ("cache", "put /caches/{scope}"),
     ("cache list", "get /caches"),
     ("model price", "put /prices/{*model}"),
@@ -78,14 +78,14 @@ const ROUTES: &[(&str, &str)] = &[
     ("cluster members", "get /cluster"),
     ("cluster verify", "get /cluster"),
     ("cluster upgrade status", "get /cluster"),
-    ("cluster restore", DISK),
-    ("cluster recover", DISK),
+    ("cluster restore", DISK_ACCESS_NOTE),
+    ("cluster recover", DISK_ACCESS_NOTE),
     ("events", "get /events"),
     ("status", "get /doctor"),
     ("doctor", "get /doctor"),
     ("alert", "post /alerts/test"),
     ("rejections", "get /refusals"),
-    ("why", ANYBODY),
+    ("why", NO_ROLE_NOTE),
     ("preview", "post /preview"),
     ("advise", "get /advice"),
     ("impact", "post /damage"),
@@ -98,13 +98,13 @@ const ROUTES: &[(&str, &str)] = &[
     ("marketplace deny", "put /marketplace/access/{scope}"),
     ("marketplace spend", "get /marketplace/spend"),
     ("top", "get /activity"),
-    ("me", ANYBODY),
-    ("login", ANYBODY),
-    ("logout", ANYBODY),
-    ("init", ANYBODY),
-    ("bench", ANYBODY),
-    ("completions", ANYBODY),
-    ("man", ANYBODY),
+    ("me", NO_ROLE_NOTE),
+    ("login", NO_ROLE_NOTE),
+    ("logout", NO_ROLE_NOTE),
+    ("init", NO_ROLE_NOTE),
+    ("bench", NO_ROLE_NOTE),
+    ("completions", NO_ROLE_NOTE),
+    ("man", NO_ROLE_NOTE),
 ];
 
 /// Appends the required role to the help of the command at `path`.
@@ -135,7 +135,7 @@ mod tests {
         let mut open = vec![&all];
         while let Some(command) = open.pop() {
             open.extend(command.get_subcommands());
-            let has_role = ["root_admin", ANYBODY, DISK].iter().any(|who| line(command).contains(who));
+            let has_role = ["root_admin", NO_ROLE_NOTE, DISK_ACCESS_NOTE].iter().any(|who| line(command).contains(who));
             assert!(command.has_subcommands() || has_role, "{}: {}", command.get_name(), line(command));
         }
         assert_eq!(ROUTES.iter().filter(|(path, _)| find(path).is_none()).collect::<Vec<_>>(), [&("", ""); 0]);

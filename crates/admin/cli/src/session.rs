@@ -11,22 +11,22 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SessionCommand {
-    /// List agent sessions with their spend and limits.
+    /// List agent sessions (single runs of an AI agent) with their spend and limits.
     List {
         /// Show only the sessions of this API key.
         #[arg(long)]
         key: Option<String>,
     },
-    /// Show a session's state, spend and limits.
-    Show(Which),
-    /// Stop a session. New requests are rejected, and requests in progress finish normally.
-    Stop(Which),
-    /// Raise a session's limits, or resume a session that was stopped or has reached its limit.
+    /// Show an agent session's state, spend and limits.
+    Show(SessionSelector),
+    /// Stop an agent session. New requests are rejected, and requests in progress finish normally.
+    Stop(SessionSelector),
+    /// Raise an agent session's limits, or resume a session that was stopped or has reached its limit.
     #[command(after_help = "Examples:\n  \
                             gateway session extend nightly --budget-usd 5")]
     Extend {
         #[command(flatten)]
-        which: Which,
+        which: SessionSelector,
         /// Amount to add to the session's budget in US dollars, e.g. 5 or 0.5.
         #[arg(long, value_name = "USD", value_parser = nano_usd)]
         budget_usd: Option<u64>,
@@ -38,7 +38,7 @@ pub(super) enum SessionCommand {
 
 /// A session.
 #[derive(Debug, Args)]
-pub(super) struct Which {
+pub(super) struct SessionSelector {
     /// Session name or ID.
     session: String,
     /// API key that the session belongs to. Required if several keys have a session with this name.
@@ -52,20 +52,20 @@ impl SessionCommand {
         let shown: Value = match self {
             SessionCommand::List { key } => {
                 let sessions = list(context, key).await?;
-                return context.output.show(&sessions, |sessions| listed(sessions));
+                return context.output.show(&sessions, |sessions| render_list(sessions));
             }
-            SessionCommand::Show(Which { session, key }) => {
+            SessionCommand::Show(SessionSelector { session, key }) => {
                 client.json(Call::get(&["sessions", &session]).query("key", key)).await?
             }
-            SessionCommand::Stop(Which { session, key }) => {
+            SessionCommand::Stop(SessionSelector { session, key }) => {
                 client.json(Call::delete(&["sessions", &session]).query("key", key)).await?
             }
-            SessionCommand::Extend { which: Which { session, key }, budget_usd, tokens } => {
+            SessionCommand::Extend { which: SessionSelector { session, key }, budget_usd, tokens } => {
                 let body = json!({ "budget_nano_usd": budget_usd, "tokens": tokens });
                 client.json(Call::put(&["sessions", &session], &body).query("key", key)).await?
             }
         };
-        context.output.show(&shown, |shown| listed(std::slice::from_ref(shown)))
+        context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))
     }
 }
 
@@ -76,7 +76,7 @@ async fn list(context: &Context, key: Option<String>) -> Result<Vec<Value>, Fail
     Ok(all)
 }
 
-fn listed(sessions: &[Value]) -> String {
+fn render_list(sessions: &[Value]) -> String {
     let rows = sessions.iter().map(|session| {
         let of = |quota: &str| {
             let [used, limit] = ["used", "limit"].map(|field| amount(quota, &session[quota][field]));
@@ -105,7 +105,7 @@ mod tests {
         let session = json!({ "name": "nightly", "key": "agents", "state": "open", "in_flight": 5, "id": "0a",
             "budget_nano_usd": { "used": 1_250_000_000, "limit": 5_000_000_000_u64 }, "tokens": null,
             "began_at": "2026-12-20T01:00:00Z" });
-        let text = listed(&[session]);
+        let text = render_list(&[session]);
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let started = cell(&json!("2026-12-20T01:00:00Z"));
         assert!(words.ends_with(&format!("nightly agents open $1.25 of $5.00 - 5 {started} 0a")), "{text}");

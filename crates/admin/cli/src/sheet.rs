@@ -7,7 +7,7 @@
 mod windows_1252;
 mod workbook;
 
-pub(super) use windows_1252::western;
+pub(super) use windows_1252::decode_windows_1252;
 
 use super::failure::Failure;
 use std::collections::HashSet;
@@ -28,33 +28,34 @@ pub(super) struct Sheet {
 ///
 /// Returns an error if the file is invalid. The error describes the problem and its location, and no rows are returned.
 pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
-    read_by(file, column, |text| SEPARATORS.into_iter().find_map(|between| parsed(text, between, column)))
+    read_with(file, column, |text| SEPARATORS.into_iter().find_map(|between| parse_delimited(text, between, column)))
 }
 
 /// Like [`read`], but for a column of free text.
 ///
 /// If that column is the only one, the header does not reveal the separator, and a comma may be part of the text.
-pub(super) fn read_sentences(file: &Path, column: &str) -> Result<Sheet, Failure> {
-    read_by(file, column, |text| {
-        let readings = SEPARATORS.into_iter().filter_map(|between| parsed(text, between, column));
+pub(super) fn read_free_text(file: &Path, column: &str) -> Result<Sheet, Failure> {
+    read_with(file, column, |text| {
+        let readings = SEPARATORS.into_iter().filter_map(|between| parse_delimited(text, between, column));
         readings.min_by_key(|reading| reading.as_ref().map_or((true, false), |sheet| (false, sheet.head.len() == 1)))
     })
 }
 
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 
-fn read_by(
+fn read_with(
     file: &Path,
     column: &str,
     parse: impl FnOnce(&str) -> Option<Result<Sheet, String>>,
 ) -> Result<Sheet, Failure> {
     let wrong = |why: String| Failure::Usage(format!("Cannot read {}: {why}.", file.display()));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    if workbook::is_one(&bytes) {
+    if workbook::is_workbook(&bytes) {
         return workbook::read(bytes, column).map_err(wrong);
     }
     let is_wide = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
-    let text = if is_wide || std::str::from_utf8(&bytes).is_ok() { decoded(&bytes) } else { western(&bytes) };
+    let text =
+        if is_wide || std::str::from_utf8(&bytes).is_ok() { decode(&bytes) } else { decode_windows_1252(&bytes) };
     let text = text.map_err(|why| wrong(format!("{why}. Save the file as \"CSV UTF-8\"")))?;
     let sheet = parse(&text);
     let none =
@@ -63,7 +64,7 @@ fn read_by(
 }
 
 /// Decodes a file as UTF-8, or as UTF-16 if it starts with the corresponding byte order mark.
-pub(super) fn decoded(bytes: &[u8]) -> Result<String, String> {
+pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     let wide = |order: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|pair| order([pair[0], pair[1]]));
         String::from_utf16(&units.collect::<Vec<u16>>())
@@ -84,7 +85,7 @@ pub(super) fn decoded(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Parses a table with the separator `between`. Returns `None` if no header row is found.
-fn parsed(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>> {
+fn parse_delimited(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>> {
     let mut reader = csv::ReaderBuilder::new();
     let mut reader =
         reader.has_headers(false).flexible(true).trim(csv::Trim::All).delimiter(between).from_reader(text.as_bytes());
@@ -100,7 +101,7 @@ fn parsed(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>
         line += text[read..from + breaks].matches('\n').count() as u64;
         read = from + breaks;
         let Some(head) = &head else {
-            match head_of(record.iter(), column) {
+            match parse_header(record.iter(), column) {
                 Some(Ok(names)) => head = Some(names),
                 Some(Err(why)) => return Some(Err(why)),
                 None => {}
@@ -120,8 +121,8 @@ fn parsed(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>
 }
 
 /// Returns the column names if the row is the header, meaning that it contains `column`.
-fn head_of<'a>(cells: impl Iterator<Item = &'a str>, column: &str) -> Option<Result<Vec<String>, String>> {
-    let names: Vec<String> = cells.map(named).collect();
+fn parse_header<'a>(cells: impl Iterator<Item = &'a str>, column: &str) -> Option<Result<Vec<String>, String>> {
+    let names: Vec<String> = cells.map(normalize_column).collect();
     if !names.iter().any(|name| name == column) {
         return None;
     }
@@ -134,7 +135,7 @@ fn head_of<'a>(cells: impl Iterator<Item = &'a str>, column: &str) -> Option<Res
 }
 
 /// The labels that spreadsheets use for a totals row, in many languages.
-const SUMS: [&str; 22] = [
+const TOTAL_LABELS: [&str; 22] = [
     "sum",
     "total",
     "totals",
@@ -160,13 +161,13 @@ const SUMS: [&str; 22] = [
 ];
 
 /// Returns whether a name labels a totals row, e.g. `Summe`, `Total:` or `Anzahl: 2`.
-pub(super) fn is_sum(name: &str) -> bool {
+pub(super) fn is_total_label(name: &str) -> bool {
     let word = name.split(':').next().unwrap_or_default().trim().to_lowercase();
-    SUMS.contains(&word.as_str())
+    TOTAL_LABELS.contains(&word.as_str())
 }
 
 /// Normalizes a column name to the form used in [`Sheet::head`].
-pub(super) fn named(cell: &str) -> String {
+pub(super) fn normalize_column(cell: &str) -> String {
     let name = cell.to_lowercase().split_whitespace().collect::<Vec<_>>().join("_");
     // Address books use these spellings.
     if ["e-mail", "e-mail_address", "email_address"].contains(&name.as_str()) { "email".to_owned() } else { name }
@@ -174,7 +175,7 @@ pub(super) fn named(cell: &str) -> String {
 
 /// Infers the decimal separator from unambiguous cells such as `75,50` or `1.234,5`. Returns `None` if there are no
 /// such cells or they disagree.
-pub(super) fn decimal_sign<'a>(cells: impl Iterator<Item = &'a str>) -> Option<char> {
+pub(super) fn decimal_separator<'a>(cells: impl Iterator<Item = &'a str>) -> Option<char> {
     let sign = |cell: &str| {
         let at = cell.rfind([',', '.'])?;
         let is_number = cell.chars().all(|c| c.is_ascii_digit() || c == ',' || c == '.') && at > 0;
@@ -189,7 +190,7 @@ pub(super) fn decimal_sign<'a>(cells: impl Iterator<Item = &'a str>) -> Option<c
 }
 
 /// Removes the thousands separators from a number, if the decimal separator is known.
-pub(super) fn without_thousands(cell: &str, decimal: Option<char>) -> String {
+pub(super) fn strip_thousands(cell: &str, decimal: Option<char>) -> String {
     match decimal {
         Some(',') if has_thousands(cell) && !cell.contains(',') => cell.replace('.', ""),
         Some('.') if has_thousands(cell) && !cell.contains('.') => cell.replace(',', ""),
@@ -199,7 +200,7 @@ pub(super) fn without_thousands(cell: &str, decimal: Option<char>) -> String {
 
 /// Parses a whole number, including spreadsheet forms such as `5.0` and `10 000`. Three digits after a period may be a
 /// thousands group, so they are not treated as decimals.
-pub(super) fn whole(cell: &str) -> Option<u64> {
+pub(super) fn parse_integer(cell: &str) -> Option<u64> {
     let groups: Vec<&str> = cell.split([' ', '\u{202f}']).collect();
     let joined = groups.concat();
     let cell = if groups[1..].iter().all(|group| group.len() == 3) { &joined } else { cell };
@@ -278,7 +279,7 @@ mod tests {
     fn duplicate_columns_are_rejected_and_total_rows_are_recognized() {
         assert!(sheet(b"Name,Budget,name\nKim,5,Lee\n").unwrap_err().contains("two columns are named \"name\""));
         assert_eq!(
-            ["Summe", "Total:", "Anzahl: 2", "Toralf", "Suma Kim"].map(is_sum),
+            ["Summe", "Total:", "Anzahl: 2", "Toralf", "Suma Kim"].map(is_total_label),
             [true, true, true, false, false]
         );
     }
@@ -291,18 +292,18 @@ mod tests {
 
     #[test]
     fn a_spreadsheet_number_is_parsed_as_an_integer() {
-        let cells = ["5", "5.0", "5,00", "10 000", "1.000", "5.5", "5 5", "x"].map(whole);
+        let cells = ["5", "5.0", "5,00", "10 000", "1.000", "5.5", "5 5", "x"].map(parse_integer);
         assert_eq!(cells, [Some(5), Some(5), Some(5), Some(10_000), None, None, None, None]);
     }
 
     #[test]
     fn a_thousands_separator_is_inferred_from_other_values() {
-        let known = |cells: &[&str]| decimal_sign(cells.iter().copied());
+        let known = |cells: &[&str]| decimal_separator(cells.iter().copied());
         assert_eq!((known(&["75,50", "1.000"]), known(&["1.000", "x.y", "v1.2"])), (Some(','), None));
         assert_eq!((known(&["1.234,567"]), known(&["7.5", "7,5"])), (Some(','), None));
-        assert_eq!(without_thousands("1.000", Some(',')), "1000");
+        assert_eq!(strip_thousands("1.000", Some(',')), "1000");
         assert_eq!(
-            (without_thousands("1.000", Some('.')), without_thousands("1.000", None)),
+            (strip_thousands("1.000", Some('.')), strip_thousands("1.000", None)),
             ("1.000".into(), "1.000".into())
         );
     }

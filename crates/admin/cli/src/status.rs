@@ -48,7 +48,7 @@ struct Model {
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let cluster = cluster::status(context).await?;
     let listed: Value = context.client.json(Call::get(&["models"])).await?;
-    let circuits = circuit::all(context).await?;
+    let circuits = circuit::fetch_all(context).await?;
     let active_issues = doctor::findings(context).await?.len();
     let mut targets = entries(&listed, "models").flat_map(|model| entries(model, "targets"));
     let next_step = if active_issues > 0 {
@@ -62,7 +62,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         None
     };
     let status = Status {
-        endpoint: context.client.shown(),
+        endpoint: context.client.display_endpoints(),
         versions: cluster.nodes.iter().filter_map(|node| node.version.clone()).collect(),
         cluster: Cluster::new(&cluster),
         models: entries(&listed, "models").map(|model| Model::new(model, &circuits)).collect(),

@@ -6,7 +6,7 @@ use super::model::{self, UpstreamArgs};
 use super::output::{cell, table};
 use super::time_range::entries;
 use super::{Context, circuit};
-use admin::{TargetKeyView, TargetKeysChanged};
+use admin::{TargetKeyOutcome, TargetKeyView};
 use clap::{Args, Subcommand};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
@@ -24,13 +24,13 @@ const KEY_EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TargetCommand {
-    /// List targets with their base URL and circuit breaker state.
+    /// List targets (provider endpoints) with their base URL and circuit breaker state.
     List {
         /// Show only the targets of this model. By default, all models are included.
         model: Option<String>,
     },
-    /// Add a target (a provider endpoint) to a model. The gateway tests the connection first. Requests are load
-    /// balanced across targets by `weight`.
+    /// Add a target (provider endpoint) to a model. The gateway tests the connection first. Requests are load balanced
+    /// across targets by `weight`.
     #[command(alias = "add", after_help = CREATE_EXAMPLES)]
     Create {
         /// Model name.
@@ -47,7 +47,7 @@ pub(super) enum TargetCommand {
         #[arg(long)]
         over_file: bool,
     },
-    /// Update a target. Only the settings that you specify are changed.
+    /// Update a target (provider endpoint). Only the settings that you specify are changed.
     #[command(alias = "set", after_help = "Examples:\n  gateway model target update llama gpu-2 --concurrency 32")]
     Update {
         /// Model name.
@@ -60,7 +60,7 @@ pub(super) enum TargetCommand {
         #[arg(long)]
         untested: bool,
     },
-    /// Delete a target. Requests that are already in progress are not interrupted.
+    /// Delete a target (provider endpoint). Requests that are already in progress are not interrupted.
     #[command(alias = "remove")]
     Delete {
         /// Model name.
@@ -77,26 +77,28 @@ pub(super) enum TargetCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TargetKeyCommand {
-    /// List targets whose provider API key has been replaced at runtime. The keys themselves are never shown.
+    /// List targets (provider endpoints) whose provider API key has been replaced at runtime. The keys themselves are
+    /// never shown.
     List,
-    /// Replace a target's provider API key on all nodes. The gateway first tests the new key with the provider.
+    /// Replace the provider API key for a target (provider endpoint) on all nodes. The gateway first tests the new key
+    /// with the provider.
     #[command(after_help = KEY_EXAMPLES)]
     Set {
         #[command(flatten)]
-        which: Which,
-        /// File that contains the new key. Defaults to standard input.
+        which: TargetSelector,
+        /// File that contains the new provider API key. Defaults to standard input.
         #[arg(long, value_name = "PATH")]
         key_file: Option<PathBuf>,
     },
-    /// Revert a target to the provider API key that is set in its configuration.
+    /// Revert a target (provider endpoint) to the provider API key that is set in its configuration.
     Unset {
         #[command(flatten)]
-        which: Which,
+        which: TargetSelector,
     },
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Which {
+pub(super) struct TargetSelector {
     /// Target name, as shown by `gateway model target list`. Use MODEL@TARGET if several targets have the same name.
     target: String,
     /// Update only this target. By default, the command updates all targets that use the same provider and API key.
@@ -116,7 +118,7 @@ async fn list(context: &Context, model: Option<&str>) -> Result<(), Failure> {
         }
         None => context.client.json(Call::get(&["models"])).await?,
     };
-    let circuits = circuit::all(context).await?;
+    let circuits = circuit::fetch_all(context).await?;
     let mut targets = Vec::new();
     for model in entries(&all, "models") {
         for target in entries(model, "targets") {
@@ -158,19 +160,19 @@ impl TargetCommand {
                 return model::put(context, &model, &json!({ "without_target": target, "untested": true })).await;
             }
         };
-        let changed: TargetKeysChanged = match run {
+        let changed: TargetKeyOutcome = match run {
             TargetKeyCommand::List => {
                 let all: Value = context.client.json(Call::get(&["target-keys"])).await?;
                 let rows: Vec<TargetKeyView> = serde_json::from_value(all["target_keys"].clone())
                     .map_err(|error| Failure::unexpected_response(&error))?;
-                return context.output.show(&all, |_| shown(&rows));
+                return context.output.show(&all, |_| render_keys(&rows));
             }
-            TargetKeyCommand::Set { which: Which { target, only, untested }, key_file } => {
+            TargetKeyCommand::Set { which: TargetSelector { target, only, untested }, key_file } => {
                 let key = read_key(key_file.as_deref(), &target)?;
                 let body = json!({ "key": key, "only": only, "untested": untested });
                 context.client.json(Call::put(&["target-keys", &target], &body)).await?
             }
-            TargetKeyCommand::Unset { which: Which { target, only, untested } } => {
+            TargetKeyCommand::Unset { which: TargetSelector { target, only, untested } } => {
                 let path = ["target-keys", target.as_str()];
                 let call = Call::delete(&path);
                 let call = call.query("only", only.then_some(true)).query("untested", untested.then_some(true));
@@ -182,7 +184,7 @@ impl TargetCommand {
                 None => "The provider accepted the key.".to_owned(),
                 Some(why) => format!("The key was not tested: {why}"),
             };
-            format!("{tested}\n{}", shown(&changed.target_keys))
+            format!("{tested}\n{}", render_keys(&changed.target_keys))
         })
     }
 }
@@ -197,7 +199,7 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
         }
         None if stdin().is_terminal() => {
             let asked = write!(stderr(), "Provider API key for \"{target}\": ").and_then(|()| stderr().flush());
-            let _silence = Silence::begin();
+            let _silence = EchoGuard::disable_echo();
             asked.and_then(|()| stdin().read_line(&mut text)).map_err(Failure::io)?;
         }
         None => drop(stdin().read_to_string(&mut text).map_err(Failure::io)?),
@@ -210,10 +212,10 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
 }
 
 /// A guard that disables terminal echo until it is dropped.
-struct Silence(Option<Termios>);
+struct EchoGuard(Option<Termios>);
 
-impl Silence {
-    fn begin() -> Self {
+impl EchoGuard {
+    fn disable_echo() -> Self {
         let before = tcgetattr(stdin()).ok();
         if let Some(mut modes) = before.clone() {
             modes.local_modes.remove(LocalModes::ECHO);
@@ -224,7 +226,7 @@ impl Silence {
     }
 }
 
-impl Drop for Silence {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         if let Some(before) = &self.0 {
             let _ = tcsetattr(stdin(), OptionalActions::Now, before);
@@ -234,7 +236,7 @@ impl Drop for Silence {
     }
 }
 
-fn shown(keys: &[TargetKeyView]) -> String {
+fn render_keys(keys: &[TargetKeyView]) -> String {
     let rows = keys.iter().map(|key| {
         let has_it: Vec<String> = key.nodes.iter().filter(|node| node.has_it).map(|node| node.id.to_string()).collect();
         let others = key.nodes.iter().filter_map(|node| Some(format!("{}: {}", node.id, node.why.as_ref()?)));
@@ -276,7 +278,7 @@ mod tests {
             fallback_until: None,
             nodes,
         };
-        let shown = shown(&[key]);
+        let shown = render_keys(&[key]);
         let line = shown.lines().nth(1).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(line, "gpt-4 east command 2026-12-20 12:00:00 UTC root - 1,2 3: it does not answer in time");
     }

@@ -16,11 +16,11 @@ impl TelemetryCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let TelemetryCommand::Show = self;
         let shown: Value = context.client.json(Call::get(&["telemetry"])).await?;
-        context.output.show(&shown, described)
+        context.output.show(&shown, render)
     }
 }
 
-fn described(shown: &Value) -> String {
+fn render(shown: &Value) -> String {
     let text = |field: &str| shown[field].as_str().unwrap_or_default();
     let report = serde_json::to_string_pretty(&shown["report"]).unwrap_or_default();
     let address = text("to");
@@ -48,7 +48,7 @@ mod tests {
             "sends": false, "silent_since": "telemetry.enabled is false", "to": "https://m/v1/telemetry", "report": { "nodes": 3 },
             "terms": "Once a day.", "terms_version": "1",
         });
-        let text = described(&shown);
+        let text = render(&shown);
         assert!(
             text.starts_with(
                 "Telemetry is off: telemetry.enabled is false. If you enable it, this report will be sent to \

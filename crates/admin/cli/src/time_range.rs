@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Which requests.
 #[derive(Clone, Debug, Args)]
-pub(super) struct RecordedTime {
+pub(super) struct TimeRangeArgs {
     /// How far back to look from the current time, e.g. 7d or 90m.
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, conflicts_with = "from")]
     last: Option<Duration>,
@@ -24,14 +24,14 @@ pub(super) struct RecordedTime {
     to: Option<String>,
 }
 
-impl RecordedTime {
+impl TimeRangeArgs {
     /// Returns the time range as request body fields.
     pub(super) fn body(&self) -> Value {
         json!({ "last_s": self.last.map(|last| last.as_secs()), "from": self.from, "to": self.to })
     }
 
     /// Adds the time range to a request as query parameters.
-    pub(super) fn of<'a>(&self, call: Call<'a>) -> Call<'a> {
+    pub(super) fn add_to_query<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.query("last_s", self.last.map(|last| last.as_secs()))
             .query("from", self.from.as_ref())
             .query("to", self.to.as_ref())
@@ -39,7 +39,11 @@ impl RecordedTime {
 }
 
 /// Sends a request and shows a spinner while waiting.
-pub(super) async fn awaited(context: &Context, call: Call<'_>, doing: &'static str) -> Result<Value, Failure> {
+pub(super) async fn send_with_spinner(
+    context: &Context,
+    call: Call<'_>,
+    doing: &'static str,
+) -> Result<Value, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
     // An invalid template only affects the appearance.
     bar.set_style(
@@ -47,13 +51,13 @@ pub(super) async fn awaited(context: &Context, call: Call<'_>, doing: &'static s
     );
     bar.set_message(doing);
     bar.enable_steady_tick(Duration::from_millis(200));
-    let answer = context.client.json(call.patient()).await;
+    let answer = context.client.json(call.with_long_timeout()).await;
     bar.finish_and_clear();
     answer
 }
 
 /// Formats the time range that a response covers.
-pub(super) fn time_of(answer: &Value) -> String {
+pub(super) fn format_range(answer: &Value) -> String {
     let [from, to] = ["from", "to"].map(|field| time_text(answer[field].as_str().unwrap_or("-")));
     format!("From {from} to {to}")
 }
@@ -69,6 +73,6 @@ pub(super) fn span(us: u64) -> String {
 }
 
 /// Formats nano-USD for a table cell.
-pub(super) fn money(nano_usd: &Value) -> String {
+pub(super) fn format_usd(nano_usd: &Value) -> String {
     base::format::signed_money(nano_usd.as_i64().unwrap_or(i64::MAX))
 }

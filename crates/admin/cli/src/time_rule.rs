@@ -94,16 +94,16 @@ impl TimeRuleCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let client = &context.client;
         match self {
-            TimeRuleCommand::List => context.output.show(&list(context).await?, |rules| listed(rules)),
+            TimeRuleCommand::List => context.output.show(&list(context).await?, |rules| render_list(rules)),
             TimeRuleCommand::Next => {
                 let mut rules = list(context).await?;
                 rules.retain(|rule| rule.next_at.is_some());
                 rules.sort_by(|one, other| one.next_at.cmp(&other.next_at));
-                context.output.show(&rules, |rules| coming(rules))
+                context.output.show(&rules, |rules| render_upcoming(rules))
             }
             TimeRuleCommand::Set(args) => {
                 let set: TimeRuleView = client.json(Call::put(&["time-rules", &args.rule], &args.body())).await?;
-                context.output.show(&set, |set| listed(std::slice::from_ref(set)))
+                context.output.show(&set, |set| render_list(std::slice::from_ref(set)))
             }
             TimeRuleCommand::Delete { rule } => {
                 let removed: TimeRuleView = client.json(Call::delete(&["time-rules", &rule])).await?;
@@ -126,7 +126,7 @@ async fn list(context: &Context) -> Result<Vec<TimeRuleView>, Failure> {
     })
 }
 
-fn listed(rules: &[TimeRuleView]) -> String {
+fn render_list(rules: &[TimeRuleView]) -> String {
     let rows = rules.iter().map(|view| {
         let rule = &view.rule;
         let days = if rule.days.is_empty() { "all".to_owned() } else { rule.days.join(",") };
@@ -136,7 +136,7 @@ fn listed(rules: &[TimeRuleView]) -> String {
             format!("{}-{}", rule.from, rule.to),
             rule.time_zone.clone(),
             if view.in_force { "yes" } else { "no" }.to_owned(),
-            next(view),
+            format_next_event(view),
             view.in_file.clone().unwrap_or_else(|| "-".to_owned()),
             settings(&rule.set),
         ]
@@ -144,7 +144,7 @@ fn listed(rules: &[TimeRuleView]) -> String {
     table(&["SCHEDULE", "DAYS", "HOURS", "TIME ZONE", "ACTIVE", "NEXT CHANGE", "CONFIG FILE", "SETTINGS"], rows)
 }
 
-fn coming(rules: &[TimeRuleView]) -> String {
+fn render_upcoming(rules: &[TimeRuleView]) -> String {
     let rows = rules.iter().map(|view| {
         let at = cell(&Value::from(view.next_at.as_deref()));
         [at, view.name.clone(), event(view.next.as_deref().unwrap_or_default()).to_owned(), settings(&view.rule.set)]
@@ -157,7 +157,7 @@ fn event(name: &str) -> &str {
     if name == "begins" { "starts" } else { name }
 }
 
-fn next(view: &TimeRuleView) -> String {
+fn format_next_event(view: &TimeRuleView) -> String {
     match (&view.next, &view.next_at) {
         (Some(what), Some(at)) => format!("{} {}", event(what), cell(&Value::from(at.as_str()))),
         _ => "-".to_owned(),
@@ -180,7 +180,7 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
-    struct Line {
+    struct RuleTestCli {
         #[command(subcommand)]
         run: TimeRuleCommand,
     }
@@ -189,7 +189,7 @@ mod tests {
     fn a_schedule_is_shown_as_it_was_typed() {
         let line = "x set night --from 22:00 --to 06:00 --days mon-thu,sun --set gpt-4.1.max_rpm=600 \
                     --set key:batch.budget_usd=2.5 --set gpt-4.1.max_concurrent=8";
-        let TimeRuleCommand::Set(args) = Line::try_parse_from(line.split_whitespace()).unwrap().run else {
+        let TimeRuleCommand::Set(args) = RuleTestCli::try_parse_from(line.split_whitespace()).unwrap().run else {
             panic!("not set")
         };
         let body = args.body();
@@ -214,8 +214,8 @@ mod tests {
         .unwrap();
         let words = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let at = cell(&json!("2026-12-22T06:00:00Z"));
-        let list = words(listed(std::slice::from_ref(&view)));
+        let list = words(render_list(std::slice::from_ref(&view)));
         assert!(list.ends_with(&format!("night all 22:00-06:00 UTC yes ends {at} - gpt-4.max_rpm=600")), "{list}");
-        assert!(words(coming(&[view])).ends_with(&format!("{at} night ends gpt-4.max_rpm=600")));
+        assert!(words(render_upcoming(&[view])).ends_with(&format!("{at} night ends gpt-4.max_rpm=600")));
     }
 }

@@ -2,7 +2,7 @@
 //! circuit breakers.
 
 use super::Context;
-use super::client::{Call, Client, Scraped};
+use super::client::{Call, Client, EndpointMetrics};
 use super::cluster::{node_state, notes, status};
 use super::failure::Failure;
 use super::output::{cell, number, table};
@@ -16,7 +16,7 @@ use std::time::Duration;
 use store::priority_names;
 
 /// The escape sequence that clears the terminal and moves the cursor to the first line.
-const CLEAR: &str = "\x1b[H\x1b[2J";
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  gateway top\n  gateway top --once --output json")]
@@ -31,7 +31,7 @@ pub(super) struct TopArgs {
 
 /// One snapshot of the overview.
 #[derive(Debug, Serialize)]
-struct Glance {
+struct Overview {
     cluster: ClusterStatus,
     /// The state that each configured endpoint reports about itself.
     endpoints: Vec<Endpoint>,
@@ -75,8 +75,9 @@ impl TopArgs {
                 _ = ticks.tick() => {}
                 _ = tokio::signal::ctrl_c() => return Ok(()),
             }
-            let glance = Glance::take(context).await?;
-            let draw = |glance: &Glance| if clears { format!("{CLEAR}{}", glance.text()) } else { glance.text() };
+            let glance = Overview::fetch(context).await?;
+            let draw =
+                |glance: &Overview| if clears { format!("{CLEAR_SCREEN}{}", glance.text()) } else { glance.text() };
             context.output.show(&glance, draw)?;
             if self.once {
                 return Ok(());
@@ -85,18 +86,18 @@ impl TopArgs {
     }
 }
 
-impl Glance {
-    async fn take(context: &Context) -> Result<Self, Failure> {
+impl Overview {
+    async fn fetch(context: &Context) -> Result<Self, Failure> {
         let cluster = status(context).await?;
         let scraped = context.client.scrape().await;
-        let clients: Vec<Client> = context.client.each().collect();
+        let clients: Vec<Client> = context.client.per_endpoint().collect();
         let asked = clients.iter().map(|client| client.json(Call::get(&["activity"])));
         // Ignore failures, because earlier releases do not report activity and a node may be down.
         let activity = futures_util::future::join_all(asked).await.into_iter().flatten().collect();
-        Ok(Self { activity, ..Self::of(cluster, &scraped) })
+        Ok(Self { activity, ..Self::new(cluster, &scraped) })
     }
 
-    fn of(cluster: ClusterStatus, scraped: &[Scraped]) -> Self {
+    fn new(cluster: ClusterStatus, scraped: &[EndpointMetrics]) -> Self {
         let mut glance = Self {
             cluster,
             endpoints: Vec::new(),
@@ -111,7 +112,7 @@ impl Glance {
         glance
     }
 
-    fn add(&mut self, scraped: &Scraped) {
+    fn add(&mut self, scraped: &EndpointMetrics) {
         let mut endpoint = Endpoint {
             url: scraped.url.clone(),
             answers: scraped.text.is_some(),
@@ -186,7 +187,7 @@ impl Glance {
         });
         parts.push(table(&["MODEL", "TOKENS", "REQUESTS", "CONCURRENCY"], models));
         let waiting =
-            self.waiting.iter().map(|(priority, count)| [priority_names::shown(*priority), count.to_string()]);
+            self.waiting.iter().map(|(priority, count)| [priority_names::display(*priority), count.to_string()]);
         parts.push(table(&["PRIORITY", "QUEUED"], waiting));
         if !self.circuits.is_empty() {
             let circuits = self.circuits.iter().map(|(target, state)| [target.clone(), circuit(*state).to_owned()]);
@@ -255,9 +256,10 @@ mod tests {
                     tokligence_scheduling_queue_depth{priority=\"9\"} 4\n\
                     tokligence_capacity_utilization{dimension=\"concurrent\",model=\"gpt-4\"} 0.5\n\
                     tokligence_degradation_mode_active{mode=\"scheduling_fail_closed\"} 1\n";
-        let scraped = |url: &str, text: Option<&str>| Scraped { url: url.into(), text: text.map(str::to_owned) };
+        let scraped =
+            |url: &str, text: Option<&str>| EndpointMetrics { url: url.into(), text: text.map(str::to_owned) };
         let all = [scraped("a", Some(text)), scraped("b", Some(text)), scraped("c", None)];
-        let glance = Glance::of(ClusterStatus::default(), &all);
+        let glance = Overview::new(ClusterStatus::default(), &all);
         assert_eq!(glance.waiting, BTreeMap::from([(0, 2), (9, 8)]));
         let shown = glance.text();
         for line in [

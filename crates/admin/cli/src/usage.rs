@@ -8,7 +8,7 @@ use super::Context;
 use super::client::Call;
 use super::describe::scope;
 use super::failure::Failure;
-use super::output::{cell, plain, table};
+use super::output::{cell, sanitize, table};
 use base::format::{count, duration, plural};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand, ValueEnum};
@@ -17,7 +17,7 @@ use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Seek, Write};
 use std::path::PathBuf;
 use std::time::Duration;
-use store::usage::By;
+use store::usage::GroupBy;
 
 /// The headings of a table of usage totals, and the fields that they show.
 pub(super) const TOTAL_COLUMNS: [(&str, &str); 8] = [
@@ -32,7 +32,7 @@ pub(super) const TOTAL_COLUMNS: [(&str, &str); 8] = [
 ];
 
 /// The polling interval.
-const AGAIN: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UsageCommand {
@@ -56,10 +56,10 @@ pub(super) enum UsageCommand {
         month: Option<String>,
         /// Export totals grouped by these fields instead of individual records, e.g. month,team. The `tag` field comes
         /// from the request's X-Tokligence-Tag header, or from the API key if the header is missing.
-        #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(By::ALL.map(By::as_str)))]
+        #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(GroupBy::ALL.map(GroupBy::as_str)))]
         by: Vec<String>,
         #[command(flatten)]
-        only: Box<OnlyArgs>,
+        only: Box<UsageFilterArgs>,
         /// Export format. The default is CSV, or JSON if you pass `--output json`. In a terminal, totals are shown as a
         /// table by default. `xlsx` creates an Excel file with costs in US dollars. `focus` uses the FinOps FOCUS 1.2
         /// format, with one row per day, team, key, model and tag.
@@ -90,7 +90,7 @@ pub(super) enum UsageCommand {
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
     },
-    /// Show every upstream attempt for a request, with its status, tokens and latency.
+    /// Show every attempt to send a request to a provider, with each attempt's status, tokens and latency.
     Show {
         /// Request ID from the `x-request-id` response header, starting with `req_`.
         id: String,
@@ -100,7 +100,8 @@ pub(super) enum UsageCommand {
                             gateway usage reconcile openai costs.csv\n  \
                             gateway usage reconcile anthropic costs.csv usage.csv --all")]
     Reconcile(reconcile::ReconcileArgs),
-    /// List cost corrections caused by backdated prices, and show which months are closed.
+    /// List cost corrections caused by backdated prices. Also shows which months are closed (their usage reports are
+    /// frozen).
     Corrections,
     /// Permanently close a month and all earlier months, which freezes their usage reports. Any later cost corrections
     /// are recorded in the earliest month that is still open.
@@ -117,36 +118,36 @@ pub(super) enum UsageCommand {
     },
 }
 
-const FILTERS: &str = "Filters for totals (with --by or --format focus)";
+const FILTERS_HEADING: &str = "Filters for totals (with --by or --format focus)";
 
 /// Which calls are summed up.
 #[derive(Debug, Args)]
-pub(super) struct OnlyArgs {
+pub(super) struct UsageFilterArgs {
     /// Include only requests made with this API key.
-    #[arg(long, help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS_HEADING)]
     key: Option<String>,
     /// Include only requests from this user.
-    #[arg(long, help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS_HEADING)]
     user: Option<String>,
     /// Include only requests from this team.
-    #[arg(long, help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS_HEADING)]
     team: Option<String>,
     /// Include only requests to this model.
-    #[arg(long, help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS_HEADING)]
     model: Option<String>,
-    /// Include only requests served by this target.
-    #[arg(long, value_name = "TARGET", help_heading = FILTERS)]
+    /// Include only requests served by this target (provider endpoint).
+    #[arg(long, value_name = "TARGET", help_heading = FILTERS_HEADING)]
     provider: Option<String>,
     /// Include only requests with this tag.
-    #[arg(long, help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS_HEADING)]
     tag: Option<String>,
     /// Include only the N rows with the highest cost.
-    #[arg(long, value_name = "N", help_heading = FILTERS)]
+    #[arg(long, value_name = "N", help_heading = FILTERS_HEADING)]
     top: Option<String>,
 }
 
-impl OnlyArgs {
-    fn named(&self) -> [(&'static str, &Option<String>); 7] {
+impl UsageFilterArgs {
+    fn query_params(&self) -> [(&'static str, &Option<String>); 7] {
         [
             ("key", &self.key),
             ("user", &self.user),
@@ -179,7 +180,7 @@ impl UsageCommand {
                 let call = Call::get(&["usage"]).query("latest", Some(true)).query("limit", Some(limit));
                 let call = call.query("key", key).query("model", model).query("from", from).query("to", to);
                 let found: Value = context.client.json(call).await?;
-                return context.output.show(&found, |found| calls(&found["usage"]));
+                return context.output.show(&found, |found| render_attempts(&found["usage"]));
             }
             UsageCommand::Reconcile(args) => return args.run(context).await,
             UsageCommand::Corrections => return super::corrections::list(context).await,
@@ -212,13 +213,13 @@ impl UsageCommand {
             Some(RowFormat::Csv | RowFormat::Xlsx | RowFormat::Table) | None => "csv",
         };
         let is_sum = !by.is_empty() || format == "focus";
-        if let Some((name, _)) = only.named().iter().find(|(_, value)| value.is_some() && !is_sum) {
+        if let Some((name, _)) = only.query_params().iter().find(|(_, value)| value.is_some() && !is_sum) {
             return Err(Failure::Usage(format!("`--{name}` applies only to totals. Add `--by`, e.g. `--by month`.")));
         }
         let path: &[&str] = if is_sum { &["usage", "summary"] } else { &["usage"] };
         let mut call =
             Call::get(path).query("by", (!by.is_empty()).then(|| by.join(","))).query("format", Some(format));
-        for (name, value) in when.iter().map(|(name, value)| (*name, value)).chain(only.named()) {
+        for (name, value) in when.iter().map(|(name, value)| (*name, value)).chain(only.query_params()) {
             call = call.query(name, value.as_ref());
         }
         let answer = context.client.stream(call).await?;
@@ -226,7 +227,7 @@ impl UsageCommand {
             let rows = answer.bytes().await.map_err(|error| {
                 Failure::Unreachable(format!("The report download was interrupted: {error}. Try again."))
             })?;
-            return writeln!(std::io::stdout(), "{}", report_table::as_table(&rows)?).or_else(had_enough);
+            return writeln!(std::io::stdout(), "{}", report_table::as_table(&rows)?).or_else(ignore_broken_pipe);
         }
         save_export(answer, out, as_workbook).await
     }
@@ -260,18 +261,18 @@ async fn save_export(
         let Some(chunk) = chunk else { break };
         ends_line = chunk.ends_with(b"\n");
         if let Err(error) = rows.write_all(&chunk) {
-            return had_enough(error);
+            return ignore_broken_pipe(error);
         }
     }
     if !ends_line {
         rows.write_all(b"\n").map_err(Failure::io)?;
     }
-    rows.flush().or_else(had_enough)?;
+    rows.flush().or_else(ignore_broken_pipe)?;
     drop(rows);
     match (workbook_path, &mut csv_file) {
         (Some(path), Some(csv_file)) => {
             csv_file.rewind().map_err(Failure::io)?;
-            let book = admin::workbook::of_csv(csv_file).map_err(Failure::Refused)?;
+            let book = admin::workbook::from_csv(csv_file).map_err(Failure::Refused)?;
             std::fs::write(&path, book)
                 .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))
         }
@@ -295,14 +296,14 @@ async fn show(context: &Context, id: &str) -> Result<(), Failure> {
             "{}. Requests that are still running or that the gateway rejected have no usage record. To find out \
              what happened, run `gateway why {}`.",
             why.trim_end_matches('.'),
-            plain(id)
+            sanitize(id)
         )),
         other => other,
     })?;
-    context.output.show(&found, |found| calls(&found["calls"]))
+    context.output.show(&found, |found| render_attempts(&found["calls"]))
 }
 
-fn calls(all: &Value) -> String {
+fn render_attempts(all: &Value) -> String {
     let columns = [
         "started_at",
         "status",
@@ -345,18 +346,13 @@ fn calls(all: &Value) -> String {
     table(&head, all.as_array().into_iter().flatten().map(|call| columns.map(|column| shown(call, column))))
 }
 
-/// Returns the display name of a usage record's status. There, `refused` is a provider's 4xx, not a rejection by the
-/// gateway.
+/// Returns the display name of a usage record's status.
 fn status(status: &Value) -> String {
-    match status.as_str() {
-        Some("refused" | "failed") => "upstream error".to_owned(),
-        Some("cut") => "interrupted".to_owned(),
-        _ => cell(status),
-    }
+    base::format::usage_status(&cell(status)).to_owned()
 }
 
 /// Converts a write error to a failure. A broken pipe, as with `| head`, is not an error.
-fn had_enough(error: std::io::Error) -> Result<(), Failure> {
+fn ignore_broken_pipe(error: std::io::Error) -> Result<(), Failure> {
     if error.kind() == std::io::ErrorKind::BrokenPipe { Ok(()) } else { Err(Failure::io(error)) }
 }
 
@@ -369,14 +365,14 @@ async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
             if !passes {
                 return Ok(found);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let found = match tokio::time::timeout(wait, asking).await {
         Ok(found) => found?,
         Err(_) => context.client.json(Call::get(&["usage", "verify"])).await?,
     };
-    context.output.show(&found, described)?;
+    context.output.show(&found, render_verification)?;
     match found["agree"] == true {
         true => Ok(()),
         false => Err(Failure::Unhealthy(
@@ -387,7 +383,7 @@ async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
     }
 }
 
-fn described(found: &Value) -> String {
+fn render_verification(found: &Value) -> String {
     let rows = |name: &str, columns: &[&str]| -> Vec<Vec<String>> {
         let rows = found[name].as_array().into_iter().flatten();
         rows.map(|row| columns.iter().map(|column| cell(&row[column])).collect()).collect()
@@ -424,10 +420,10 @@ mod tests {
             json!({ "scope": "key:0a", "quota": "tokens_per_day", "window": 7, "ledger": 5, "pending": 0, "rows": 4 });
         let found =
             json!({ "windows": 2, "differences": [difference], "gaps": [{ "node": 1, "from": "a", "to": "b" }] });
-        let text = described(&found).split_whitespace().collect::<Vec<_>>().join(" ");
+        let text = render_verification(&found).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("key:0a tokens_per_day 7 5 0 4") && text.ends_with("TO 1 a b"), "{text}");
         assert_eq!(
-            described(&json!({ "windows": 2, "differences": [], "gaps": [], "agree": true })),
+            render_verification(&json!({ "windows": 2, "differences": [], "gaps": [], "agree": true })),
             "Compared 2 quota periods. Usage records match the budget and quota counters."
         );
     }
@@ -435,7 +431,7 @@ mod tests {
     #[test]
     fn a_providers_error_is_shown_as_an_upstream_error() {
         for (status, http_status) in [("refused", 400), ("failed", 500)] {
-            let text = calls(&json!([{ "status": status, "http_status": http_status }]));
+            let text = render_attempts(&json!([{ "status": status, "http_status": http_status }]));
             assert!(text.contains("upstream error") && !text.contains(status), "{text}");
         }
     }

@@ -4,9 +4,9 @@ mod sync;
 
 use super::Context;
 use super::client::Call;
-use super::describe::{described, limits};
+use super::describe::{limits, render_fields};
 use super::failure::Failure;
-use super::key::{ACCESS, NewName, some, suspended};
+use super::key::{ACCESS_HEADING, NewName, serialize_clearable, set_suspended};
 use super::limits::Limits;
 use super::output::{cell, table};
 use super::sheet::{self, Sheet};
@@ -39,12 +39,12 @@ pub(super) enum UserCommand {
                             gateway user sync users.csv --dry-run\n  \
                             gateway user sync users.xlsx --suspend-missing --keys new-keys.csv")]
     Sync(sync::SyncArgs),
-    /// Suspend a user. Their API keys stop working until you resume the user.
+    /// Suspend a user. Their API keys stop working until you reactivate the user with `gateway user resume`.
     Suspend {
         /// User name, ID or email address.
         user: String,
     },
-    /// Resume a suspended user so that their API keys work again.
+    /// Reactivate a suspended user so that their API keys work again.
     Resume {
         /// User name, ID or email address.
         user: String,
@@ -64,7 +64,7 @@ pub(super) enum UserCommand {
     #[command(after_help = "Examples:\n  \
                             gateway user update ann --budget-usd 200 --rpm 120\n  \
                             gateway user update ann --role auditor")]
-    Update(Box<ChangedUser>),
+    Update(Box<UserUpdateArgs>),
     /// Delete a user and erase their name and email address from usage records, reports and the audit log. Usage totals
     /// are kept.
     Forget {
@@ -106,7 +106,7 @@ pub(super) struct NewUser {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tag: Option<String>,
-    /// Limit profile to apply (see `gateway profile list`).
+    /// Limit profile (a reusable set of limits) to apply. To see the profiles, run `gateway profile list`.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
@@ -117,7 +117,7 @@ pub(super) struct NewUser {
 
 /// The changes to a user.
 #[derive(Debug, Args, Serialize)]
-pub(super) struct ChangedUser {
+pub(super) struct UserUpdateArgs {
     /// User name, ID or email address.
     #[serde(skip)]
     user: String,
@@ -140,11 +140,11 @@ pub(super) struct ChangedUser {
     /// Default tag for usage reports, used when neither the request nor the API key has a tag. Use `none` to remove the
     /// tag.
     #[arg(long)]
-    #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "serialize_clearable", skip_serializing_if = "Option::is_none")]
     tag: Option<String>,
-    /// Limit profile to apply. Use `none` to remove the profile and its limits.
+    /// Limit profile (a reusable set of limits) to apply. Use `none` to remove the profile and its limits.
     #[arg(long)]
-    #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "serialize_clearable", skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
     /// Update the user only if the current version of the user record matches this number. Exits with code 6 if the
     /// versions differ.
@@ -180,35 +180,35 @@ pub(super) enum Role {
     GatewayUser,
 }
 
-const MEMBER_KEYS: &str = "Member key options";
+const MEMBER_KEYS_HEADING: &str = "Member key options";
 
 /// A team's default settings for its members' keys.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct MemberKeys {
-    /// Default limit profile for team members' API keys. Use `none` to remove it.
-    #[arg(long, value_name = "PROFILE", help_heading = MEMBER_KEYS)]
+    /// Default limit profile (a reusable set of limits) for team members' API keys. Use `none` to remove it.
+    #[arg(long, value_name = "PROFILE", help_heading = MEMBER_KEYS_HEADING)]
     member_profile: Option<String>,
     /// Comma-separated list of models that team members' API keys can use. Pass an empty string to allow all models.
-    #[arg(long, value_name = "MODELS", value_delimiter = ',', help_heading = MEMBER_KEYS)]
+    #[arg(long, value_name = "MODELS", value_delimiter = ',', help_heading = MEMBER_KEYS_HEADING)]
     member_models: Option<Vec<String>>,
     /// Default priority of team members' API keys: 0 (highest) to 9 (lowest), or a name such as `high`.
-    #[arg(long, value_name = "PRIORITY", value_parser = crate::key::priority, help_heading = MEMBER_KEYS)]
+    #[arg(long, value_name = "PRIORITY", value_parser = crate::key::priority, help_heading = MEMBER_KEYS_HEADING)]
     member_priority: Option<u8>,
     /// Maximum number of API keys that each team member can create for themselves.
-    #[arg(long, value_name = "N", help_heading = MEMBER_KEYS)]
+    #[arg(long, value_name = "N", help_heading = MEMBER_KEYS_HEADING)]
     member_keys: Option<u64>,
-    /// Send the team's requests only to targets in these regions, e.g. eu or eu,uk. Pass an empty string to allow any
-    /// region.
-    #[arg(long, value_name = "REGIONS", value_delimiter = ',', help_heading = ACCESS)]
+    /// Send the team's requests only to targets (provider endpoints) in these regions, e.g. eu or eu,uk. Pass an empty
+    /// string to allow any region.
+    #[arg(long, value_name = "REGIONS", value_delimiter = ',', help_heading = ACCESS_HEADING)]
     regions: Option<Vec<String>>,
     /// Allow the team's requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to
     /// allow any address.
-    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS)]
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
     allowed_ips: Option<Vec<String>>,
 }
 
 impl MemberKeys {
-    fn over(self, body: &mut Value) {
+    fn apply_to(self, body: &mut Value) {
         let Self { member_profile, member_models, member_priority, member_keys, regions, allowed_ips } = self;
         if let Some(entries) = allowed_ips {
             body["allowed_ips"] = super::key::allowed_ips(entries);
@@ -244,7 +244,7 @@ pub(super) enum TeamCommand {
         /// tag.
         #[arg(long)]
         tag: Option<String>,
-        /// Limit profile to apply (see `gateway profile list`).
+        /// Limit profile (a reusable set of limits) to apply. To see the profiles, run `gateway profile list`.
         #[arg(long)]
         profile: Option<String>,
         #[command(flatten)]
@@ -252,12 +252,12 @@ pub(super) enum TeamCommand {
         #[command(flatten)]
         limits: Limits,
     },
-    /// Suspend a team. Its API keys stop working until you resume the team.
+    /// Suspend a team. Its API keys stop working until you reactivate the team with `gateway team resume`.
     Suspend {
         /// Team name or ID.
         team: String,
     },
-    /// Resume a suspended team so that its API keys work again.
+    /// Reactivate a suspended team so that its API keys work again.
     Resume {
         /// Team name or ID.
         team: String,
@@ -287,7 +287,7 @@ pub(super) enum TeamCommand {
         /// tag. Use `none` to remove the tag.
         #[arg(long)]
         tag: Option<String>,
-        /// Limit profile to apply. Use `none` to remove the profile and its limits.
+        /// Limit profile (a reusable set of limits) to apply. Use `none` to remove the profile and its limits.
         #[arg(long)]
         profile: Option<String>,
         /// Update the team only if its current version matches this number. Exits with code 6 if the versions differ.
@@ -316,15 +316,15 @@ impl UserCommand {
             UserCommand::Create(new) => show(context, Call::post(&["users"], &new)).await,
             UserCommand::Import { file } => import(context, &file).await,
             UserCommand::Sync(args) => args.run(context).await,
-            UserCommand::Suspend { user } => suspended(context, "users", &user, true).await,
-            UserCommand::Resume { user } => suspended(context, "users", &user, false).await,
+            UserCommand::Suspend { user } => set_suspended(context, "users", &user, true).await,
+            UserCommand::Resume { user } => set_suspended(context, "users", &user, false).await,
             UserCommand::List { find } => {
                 list(context, "users", find, &["id", "name", "email", "role", "team", "limits"]).await
             }
             UserCommand::Show { user } => show(context, Call::get(&["users", &user])).await,
             UserCommand::Update(change) => show(context, Call::patch(&["users", &change.user], &change)).await,
             UserCommand::Forget { user } => {
-                tell_keys(context, &user).await?;
+                print_affected_keys(context, &user).await?;
                 let warning =
                     format!("This deletes user \"{user}\" and permanently erases their identity from all records");
                 context.confirm(&warning, &user)?;
@@ -339,7 +339,7 @@ impl UserCommand {
                 show(context, Call::post(&["users", &user, "unlink"], &json!({}))).await
             }
             UserCommand::Delete { user } => {
-                tell_keys(context, &user).await?;
+                print_affected_keys(context, &user).await?;
                 context
                     .confirm(&format!("This permanently deletes user \"{user}\" and revokes their API keys"), &user)?;
                 show(context, Call::delete(&["users", &user])).await
@@ -353,16 +353,16 @@ impl TeamCommand {
         match self {
             TeamCommand::Create { name, tag, profile, members, limits } => {
                 let mut body = body(Some(name.as_str().to_owned()), [("tag", tag), ("profile", profile)], None, limits);
-                members.over(&mut body);
+                members.apply_to(&mut body);
                 show(context, Call::post(&["teams"], &body)).await
             }
-            TeamCommand::Suspend { team } => suspended(context, "teams", &team, true).await,
-            TeamCommand::Resume { team } => suspended(context, "teams", &team, false).await,
+            TeamCommand::Suspend { team } => set_suspended(context, "teams", &team, true).await,
+            TeamCommand::Resume { team } => set_suspended(context, "teams", &team, false).await,
             TeamCommand::List { find } => list(context, "teams", find, &["id", "name", "limits"]).await,
             TeamCommand::Show { team } => show(context, Call::get(&["teams", &team])).await,
             TeamCommand::Update { team, name, tag, profile, if_version, keep, members, limits } => {
                 let mut body = body(name, [("tag", tag), ("profile", profile)], if_version, limits);
-                members.over(&mut body);
+                members.apply_to(&mut body);
                 if keep {
                     body["keep"] = true.into();
                 }
@@ -378,7 +378,7 @@ impl TeamCommand {
 }
 
 /// Prints which keys are revoked with a user and which stay active, if the gateway can report them.
-async fn tell_keys(context: &Context, user: &str) -> Result<(), Failure> {
+async fn print_affected_keys(context: &Context, user: &str) -> Result<(), Failure> {
     let Ok(keys) = context.client.json::<Value>(Call::get(&["users", user, "keys"])).await else { return Ok(()) };
     for (list, what) in [
         ("stop", "API keys that will be revoked"),
@@ -387,7 +387,7 @@ async fn tell_keys(context: &Context, user: &str) -> Result<(), Failure> {
         let names: Vec<String> = keys[list].as_array().into_iter().flatten().map(|key| cell(&key["name"])).collect();
         context
             .output
-            .say(&format!("{what}: {}", if names.is_empty() { "none".to_owned() } else { names.join(", ") }))?;
+            .progress(&format!("{what}: {}", if names.is_empty() { "none".to_owned() } else { names.join(", ") }))?;
     }
     Ok(())
 }
@@ -410,7 +410,7 @@ fn body(name: Option<String>, texts: [(&str, Option<String>); 2], version: Optio
 
 async fn show(context: &Context, call: Call<'_>) -> Result<(), Failure> {
     let shown: Value = context.client.json(call).await?;
-    context.output.show(&shown, described)?;
+    context.output.show(&shown, render_fields)?;
     context.output.notes(&shown)
 }
 
@@ -429,11 +429,11 @@ async fn list(context: &Context, what: &str, find: Option<String>, columns: &[&s
 /// Creates a user for each row. If any row is rejected, no users are created.
 async fn import(context: &Context, file: &std::path::Path) -> Result<(), Failure> {
     let Sheet { head, rows } = sheet::read(file, "name")?;
-    let (users, mut refused) = users_of(&head, &rows);
+    let (users, mut refused) = parse_users(&head, &rows);
     let bodies: Vec<&Value> = users.iter().map(|(_, user)| user).collect();
     // Send the request even if a row was rejected locally, so that all rejected rows are reported together.
     let body = json!({ "users": bodies, "dry_run": !refused.is_empty() });
-    let Imported { made, refused: others } = context.client.json(Call::put(&["users"], &body)).await?;
+    let UserImportResult { made, refused: others } = context.client.json(Call::put(&["users"], &body)).await?;
     refused.extend(others.into_iter().filter_map(|row| {
         let (line, user) = users.get(row.at)?;
         Some(json!({ "line": line, "name": user["name"], "why": row.why }))
@@ -455,13 +455,13 @@ async fn import(context: &Context, file: &std::path::Path) -> Result<(), Failure
 }
 
 /// Returns the request body and line number of each valid row, and the rejected rows.
-fn users_of<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u64, Value)>, Vec<Value>) {
+fn parse_users<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u64, Value)>, Vec<Value>) {
     let mut users = Vec::new();
     let mut refused = Vec::new();
     let is_text =
         |name: &String| ["name", "email", "role", "team", "tag", "profile", "time_zone"].contains(&name.as_str());
     let numbers = rows.iter().flat_map(|(_, row)| head.iter().zip(row).filter(|(name, _)| !is_text(name)));
-    let decimal = sheet::decimal_sign(numbers.map(|(_, cell)| cell.as_str()));
+    let decimal = sheet::decimal_separator(numbers.map(|(_, cell)| cell.as_str()));
     let mut spelled: HashMap<String, (String, u64)> = HashMap::new();
     for (line, row) in rows {
         let written =
@@ -471,9 +471,9 @@ fn users_of<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u6
             true => {
                 let plain = |(name, cell): (&String, &String)| match is_text(name) {
                     true => cell.clone(),
-                    false => sheet::without_thousands(cell, decimal),
+                    false => sheet::strip_thousands(cell, decimal),
                 };
-                user_of(head, &head.iter().zip(row).map(plain).collect::<Vec<_>>())
+                parse_user(head, &head.iter().zip(row).map(plain).collect::<Vec<_>>())
             }
             false => Err((
                 written,
@@ -494,22 +494,22 @@ fn users_of<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u6
 
 /// The result of importing a list of users.
 #[derive(Debug, Deserialize)]
-struct Imported {
+struct UserImportResult {
     made: u64,
-    refused: Vec<RefusedRow>,
+    refused: Vec<InvalidRow>,
 }
 
 #[derive(Debug, Deserialize)]
-struct RefusedRow {
+struct InvalidRow {
     at: usize,
     why: String,
 }
 
 /// Returns the request body for a row, or the row's name and its problem.
-fn user_of(head: &[String], row: &[String]) -> Result<Value, (String, String)> {
+fn parse_user(head: &[String], row: &[String]) -> Result<Value, (String, String)> {
     let named = || head.iter().position(|name| name == "name").and_then(|at| row.get(at)).cloned().unwrap_or_default();
     let has_email = head.iter().zip(row).any(|(name, value)| name == "email" && !value.is_empty());
-    if !has_email && sheet::is_sum(&named()) {
+    if !has_email && sheet::is_total_label(&named()) {
         return Err((named(), "this row looks like a totals row; remove it from the file".to_owned()));
     }
     let said = head.iter().zip(row).filter(|(name, value)| !name.is_empty() && !value.is_empty());
@@ -518,7 +518,7 @@ fn user_of(head: &[String], row: &[String]) -> Result<Value, (String, String)> {
             // Accented letters have two Unicode forms that look the same, so normalize to NFC.
             "name" | "team" | "profile" => value.nfc().collect::<String>().into(),
             "email" | "role" => Value::from(value.as_str()),
-            name if sheet::whole(value) == Some(0) || value.trim_matches(['0', '.', ',']).is_empty() => {
+            name if sheet::parse_integer(value) == Some(0) || value.trim_matches(['0', '.', ',']).is_empty() => {
                 return Err(format!(
                     "{name}: 0 is not a valid limit; leave the cell empty, or use `none` to remove the limit"
                 ));
@@ -528,7 +528,7 @@ fn user_of(head: &[String], row: &[String]) -> Result<Value, (String, String)> {
                 sheet::amount(value).map_err(|why| format!("{name}: {why}"))?.into()
             }
             // A numeric value is a limit.
-            name => match sheet::whole(value) {
+            name => match sheet::parse_integer(value) {
                 Some(number) => number.into(),
                 None if sheet::has_thousands(value) => {
                     return Err(format!(
@@ -552,25 +552,28 @@ mod tests {
     fn a_row_becomes_a_user_and_empty_cells_are_omitted() {
         let head = ["name", "email", "team", "tokens_per_day"].map(str::to_owned);
         let row = ["007", "", "core", "1000"].map(str::to_owned);
-        assert_eq!(user_of(&head, &row), Ok(json!({ "name": "007", "team": "core", "tokens_per_day": 1_000 })));
-        let refused = user_of(&head, &["a", "", "", "70,000"].map(str::to_owned)).unwrap_err();
+        assert_eq!(parse_user(&head, &row), Ok(json!({ "name": "007", "team": "core", "tokens_per_day": 1_000 })));
+        let refused = parse_user(&head, &["a", "", "", "70,000"].map(str::to_owned)).unwrap_err();
         assert!(refused.1.starts_with("tokens_per_day: \"70,000\" is ambiguous"), "{refused:?}");
         let head = ["name", "budget_usd"].map(str::to_owned);
-        assert_eq!(user_of(&head, &["a", "2,5"].map(str::to_owned)), Ok(json!({ "name": "a", "budget_usd": "2.5" })));
-        let refused = user_of(&head, &["a", "1,250"].map(str::to_owned)).unwrap_err();
+        assert_eq!(
+            parse_user(&head, &["a", "2,5"].map(str::to_owned)),
+            Ok(json!({ "name": "a", "budget_usd": "2.5" }))
+        );
+        let refused = parse_user(&head, &["a", "1,250"].map(str::to_owned)).unwrap_err();
         assert!(refused.0 == "a" && refused.1.starts_with("budget_usd: \"1,250\" could mean"), "{refused:?}");
         for nothing in ["0", "0,00"] {
-            let refused = user_of(&head, &["a", nothing].map(str::to_owned)).unwrap_err();
+            let refused = parse_user(&head, &["a", nothing].map(str::to_owned)).unwrap_err();
             assert!(refused.1.contains("0 is not a valid limit"), "{refused:?}");
         }
-        assert_eq!(user_of(&head, &["a", "none"].map(str::to_owned)), Ok(json!({ "name": "a", "budget_usd": 0 })));
-        assert!(user_of(&head, &["Summe", "4815"].map(str::to_owned)).unwrap_err().1.contains("totals row"));
+        assert_eq!(parse_user(&head, &["a", "none"].map(str::to_owned)), Ok(json!({ "name": "a", "budget_usd": 0 })));
+        assert!(parse_user(&head, &["Summe", "4815"].map(str::to_owned)).unwrap_err().1.contains("totals row"));
     }
 
     #[test]
     fn two_spellings_of_one_name_are_rejected() {
         let rows = [(2, vec!["Mu\u{308}ller".to_owned()]), (3, vec!["M\u{fc}ller".to_owned()])];
-        let (users, refused) = users_of(&["name".to_owned()], &rows);
+        let (users, refused) = parse_users(&["name".to_owned()], &rows);
         assert_eq!((users[0].1["name"].as_str(), refused.len()), (Some("M\u{fc}ller"), 1));
         assert!(refused[0]["why"].as_str().unwrap().contains("line 2"));
     }

@@ -4,7 +4,7 @@ use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, pairs, table};
-use super::time_range::{entries, money, span};
+use super::time_range::{entries, format_usd, span};
 use base::format::{count, plural};
 use clap::Args;
 use serde_json::Value;
@@ -17,12 +17,12 @@ use store::identity::Dollars;
                         gateway why support-bot yesterday at 14:10\n  \
                         gateway why --api-key KEY 14:10")]
 pub(super) struct WhyArgs {
-    /// A request ID, or an API key name followed by an optional time (default: now). With --api-key, pass only a
-    /// request ID or a time.
+    /// Request ID or API key name to look up. After a key name, you can add a time (default: now). With --api-key, pass
+    /// only a request ID or a time.
     #[arg(value_name = "REQUEST_ID | KEY [WHEN]", required = true)]
     words: Vec<String>,
-    /// Your API key, which lets you look up your own requests without admin access. We recommend setting it with the
-    /// environment variable instead of this option.
+    /// Your API key, which lets you look up your own requests without admin access. We recommend setting the key with
+    /// the environment variable instead of this option.
     #[arg(long, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     pub(super) api_key: Option<String>,
 }
@@ -47,11 +47,11 @@ impl WhyArgs {
             },
             other => other?,
         };
-        context.output.show(&story, shown)
+        context.output.show(&story, render)
     }
 }
 
-fn shown(story: &Value) -> String {
+fn render(story: &Value) -> String {
     let sentences: Vec<String> = entries(story, "sentences").map(cell).collect();
     let limit = &story["limit"];
     let around = &story["around"];
@@ -121,15 +121,15 @@ fn shown(story: &Value) -> String {
     ];
     let lists = lists.into_iter().filter(|(list, _)| entries(story, list).next().is_some());
     let lists = lists.map(|(list, title)| format!("{title}\n{}", shares(story, list)));
-    [sentences.join("\n"), details, tries(story)].into_iter().chain(lists).collect::<Vec<_>>().join("\n\n")
+    [sentences.join("\n"), details, render_attempts(story)].into_iter().chain(lists).collect::<Vec<_>>().join("\n\n")
 }
 
-fn tries(story: &Value) -> String {
+fn render_attempts(story: &Value) -> String {
     let tokens = |of: &Value| plural(of["quota_tokens"].as_u64().unwrap_or(0), "token");
     let amounts = |of: &Value| match of["cost_nano_usd"].as_u64() {
         None => "-".to_owned(),
         Some(0) => tokens(of),
-        Some(_) => format!("{}, {}", tokens(of), money(&of["cost_nano_usd"])),
+        Some(_) => format!("{}, {}", tokens(of), format_usd(&of["cost_nano_usd"])),
     };
     let per_million = |per_1k: &Value| Dollars(per_1k.as_u64().unwrap_or(0).saturating_mul(1_000));
     let row = |one: &Value| {
@@ -168,14 +168,7 @@ fn tries(story: &Value) -> String {
 
 /// Returns the display name of an attempt's outcome.
 fn outcome(outcome: &Value) -> String {
-    match outcome.as_str() {
-        Some("refused") => "rejected".to_owned(),
-        Some("failed") => "upstream error".to_owned(),
-        Some("cut") => "interrupted".to_owned(),
-        Some("unreached") => "provider unreachable".to_owned(),
-        Some("left") => "client disconnected".to_owned(),
-        _ => cell(outcome),
-    }
+    base::format::attempt_outcome(&cell(outcome)).to_owned()
 }
 
 fn shares(story: &Value, list: &str) -> String {
@@ -200,7 +193,7 @@ mod tests {
 
     #[test]
     fn upstream_errors_and_rejections_have_distinct_names() {
-        let text = tries(
+        let text = render_attempts(
             &json!({ "tries": [{ "outcome": "failed", "status": 400 }, { "outcome": "refused", "status": 429 }] }),
         );
         assert!(text.contains("upstream error 400") && text.contains("rejected 429"), "{text}");

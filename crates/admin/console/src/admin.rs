@@ -17,32 +17,32 @@ use tower::ServiceExt;
 
 /// The maximum time that a page waits for an admin route before it shows the last known data. The slowest routes open a database connection
 /// and run a few queries: about 2 s at the largest supported distance (100 ms). A database outage is reported much sooner.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that a page waits for usage totals.
-const PATIENCE_WITH_SUMS: Duration = Duration::from_secs(10);
-/// The maximum number of responses that are cached for database outages. `KNOWN_BYTES_MAX` limits the size of each.
-const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(100).unwrap();
-const KNOWN_BYTES_MAX: usize = 512 << 10;
-const ANSWER_MAX: usize = 64 << 20;
+const TOTALS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of responses that are cached for database outages. `CACHED_BYTES_MAX` limits the size of each.
+const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(100).unwrap();
+const CACHED_BYTES_MAX: usize = 512 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The last response that each administrator received, by key and request path.
 #[derive(Debug)]
-pub(crate) struct Known(Mutex<LruCache<(String, String), (u64, Bytes)>>);
+pub(crate) struct FallbackCache(Mutex<LruCache<(String, String), (u64, Bytes)>>);
 
-impl Default for Known {
+impl Default for FallbackCache {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(KNOWN_MAX)))
+        Self(Mutex::new(LruCache::new(CACHED_MAX)))
     }
 }
 
 /// An error from an admin route or from the console itself.
 #[derive(Clone, Debug)]
-pub(crate) struct Refused {
+pub(crate) struct ConsoleError {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
 }
 
-impl Refused {
+impl ConsoleError {
     pub(crate) fn not_found(message: &str) -> Self {
         Self { status: StatusCode::NOT_FOUND, message: message.to_owned() }
     }
@@ -57,23 +57,23 @@ impl Refused {
 }
 
 /// Extracts the status and error message from an unsuccessful response.
-pub(crate) async fn refused(response: Response) -> Refused {
+pub(crate) async fn read_error(response: Response) -> ConsoleError {
     let status = response.status();
-    let body = to_bytes(response.into_body(), ANSWER_MAX).await.unwrap_or_default();
+    let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.unwrap_or_default();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message = body["error"]["message"].as_str().map_or_else(|| status.to_string(), str::to_owned);
-    Refused { status, message }
+    ConsoleError { status, message }
 }
 
-fn read(answer: &[u8]) -> Result<Value, Refused> {
+fn read(answer: &[u8]) -> Result<Value, ConsoleError> {
     serde_json::from_slice(answer)
-        .map_err(|error| Refused::invalid(format!("The response is not valid JSON: {error}.")))
+        .map_err(|error| ConsoleError::invalid(format!("The response is not valid JSON: {error}.")))
 }
 
 #[derive(Debug)]
 pub(crate) struct Admin {
     routes: Router,
-    known: std::sync::Arc<Known>,
+    known: std::sync::Arc<FallbackCache>,
     bearer: String,
     /// The request's origin, under which rejected sign-ins are recorded.
     caller: Caller,
@@ -83,7 +83,7 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    pub(crate) fn new(routes: Router, known: std::sync::Arc<Known>, bearer: String, caller: Caller) -> Self {
+    pub(crate) fn new(routes: Router, known: std::sync::Arc<FallbackCache>, bearer: String, caller: Caller) -> Self {
         Self { routes, known, bearer, caller, troubles: Mutex::default(), is_out: Mutex::default() }
     }
 
@@ -99,7 +99,7 @@ impl Admin {
             .header(CONTENT_TYPE, "application/json")
             .body(body);
         let Ok(mut request) = request else {
-            return Refused::invalid("The request contains characters that are not allowed in a URL.".to_owned())
+            return ConsoleError::invalid("The request contains characters that are not allowed in a URL.".to_owned())
                 .into_response();
         };
         request.extensions_mut().extend(self.caller.0.clone());
@@ -110,41 +110,41 @@ impl Admin {
     }
 
     /// Calls a route and returns its JSON response.
-    pub(crate) async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Refused> {
+    pub(crate) async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, ConsoleError> {
         let body = body.map_or_else(Body::empty, |body| Body::from(body.to_string()));
-        read(&self.answer(method, path, body).await?)
+        read(&self.fetch_bytes(method, path, body).await?)
     }
 
-    async fn answer(&self, method: Method, path: &str, body: Body) -> Result<Bytes, Refused> {
+    async fn fetch_bytes(&self, method: Method, path: &str, body: Body) -> Result<Bytes, ConsoleError> {
         let response = self.send(method, path, body).await;
         if !response.status().is_success() {
-            return Err(refused(response).await);
+            return Err(read_error(response).await);
         }
-        let body = to_bytes(response.into_body(), ANSWER_MAX).await;
-        body.map_err(|error| Refused::invalid(format!("The response was interrupted: {error}.")))
+        let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
+        body.map_err(|error| ConsoleError::invalid(format!("The response was interrupted: {error}.")))
     }
 
     /// Fetches the data at `path`. If this node cannot serve it now, returns the last known data and adds a notice to
-    /// [`Self::troubles`].
-    pub(crate) async fn see(&self, path: &str) -> Result<Value, Refused> {
-        let patience = if path.starts_with("/usage/summary") { PATIENCE_WITH_SUMS } else { PATIENCE };
-        let answer = tokio::time::timeout(patience, self.answer(Method::GET, path, Body::empty())).await;
+    /// [`Self::notices`].
+    pub(crate) async fn fetch(&self, path: &str) -> Result<Value, ConsoleError> {
+        let patience = if path.starts_with("/usage/summary") { TOTALS_TIMEOUT } else { ROUTE_TIMEOUT };
+        let answer = tokio::time::timeout(patience, self.fetch_bytes(Method::GET, path, Body::empty())).await;
         let answer = answer.unwrap_or_else(|_| {
             let message = format!("The request timed out after {} s.", patience.as_secs());
-            Err(Refused { status: StatusCode::GATEWAY_TIMEOUT, message })
+            Err(ConsoleError { status: StatusCode::GATEWAY_TIMEOUT, message })
         });
         let place = (self.bearer.clone(), path.to_owned());
         let known = || self.known.0.lock();
         match answer {
             Ok(answer) => {
-                if answer.len() <= KNOWN_BYTES_MAX {
+                if answer.len() <= CACHED_BYTES_MAX {
                     known().put(place, (wall_us(), answer.clone()));
                 }
                 read(&answer)
             }
             Err(refused) if refused.status.is_server_error() => {
                 let Some((at, answer)) = known().get(&place).cloned() else { return Err(refused) };
-                self.note(format!(
+                self.add_notice(format!(
                     "{}. Showing data from {}.",
                     refused.message.trim_end_matches('.'),
                     base::format::time(at)
@@ -161,16 +161,16 @@ impl Admin {
 
     /// Fetches data for an optional part of a page. Returns null if no data is available.
     pub(crate) async fn get(&self, path: &str) -> Value {
-        match self.see(path).await {
+        match self.fetch(path).await {
             Ok(value) => value,
             Err(refused) => {
-                self.note(refused.message);
+                self.add_notice(refused.message);
                 Value::Null
             }
         }
     }
 
-    fn note(&self, trouble: String) {
+    fn add_notice(&self, trouble: String) {
         let mut troubles = self.troubles.lock();
         if !troubles.contains(&trouble) {
             troubles.push(trouble);
@@ -178,17 +178,17 @@ impl Admin {
     }
 
     /// Returns the messages about data that could not be fetched.
-    pub(crate) fn troubles(&self) -> Vec<String> {
+    pub(crate) fn notices(&self) -> Vec<String> {
         self.troubles.lock().clone()
     }
 
     /// Returns whether the key was rejected because it was revoked or rotated.
-    pub(crate) fn is_out(&self) -> bool {
+    pub(crate) fn is_signed_out(&self) -> bool {
         *self.is_out.lock()
     }
 }
 
 /// Percent-encodes a name for use as a path segment.
-pub(crate) fn part(name: &str) -> String {
+pub(crate) fn url_segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }

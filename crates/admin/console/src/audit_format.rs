@@ -2,25 +2,25 @@
 
 use crate::formatting::{amount, quota_name, text};
 use serde_json::Value;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// Describes the `detail` of an audit event, omitting the fields that the change did not set.
-pub fn change_in_words(detail: &Value) -> String {
-    told(detail, &detail["before"])
+pub fn describe_change(detail: &Value) -> String {
+    describe_fields(detail, &detail["before"])
 }
 
-fn told(detail: &Value, before: &Value) -> String {
+fn describe_fields(detail: &Value, before: &Value) -> String {
     let mut said = Vec::new();
     for (name, value) in detail.as_object().into_iter().flatten() {
         match value {
             Value::Object(_) if name == "before" => {}
-            Value::Object(_) => said.push(told(value, before)),
+            Value::Object(_) => said.push(describe_fields(value, before)),
             Value::Null => {}
             Value::Number(number) => {
                 let now = number.as_i64().unwrap_or(i64::MAX);
-                let (of, shown) = said_number(name, now, detail);
+                let (of, shown) = format_number(name, now, detail);
                 let was = before[name].as_i64().filter(|was| ![0, now].contains(was));
-                match (now, was.map(|was| said_number(name, was, detail).1)) {
+                match (now, was.map(|was| format_number(name, was, detail).1)) {
                     (0, None) => {}
                     (0, Some(was)) => said.push(format!("{of} none (was {was})")),
                     (_, Some(was)) => said.push(format!("{of} {shown} (was {was})")),
@@ -41,11 +41,11 @@ fn told(detail: &Value, before: &Value) -> String {
 }
 
 /// Returns the label and the formatted value of a numeric field.
-fn said_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
+fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
     let sign = if signed < 0 { "-" } else { "" };
     let number = signed.unsigned_abs();
     if ["until", "_at", "from"].iter().any(|end| name.ends_with(end)) {
-        let minute: String = moment(number).replace('T', " ").chars().take(16).collect();
+        let minute: String = rfc3339(number).replace('T', " ").chars().take(16).collect();
         return (quota_name(name), format!("{minute} UTC"));
     }
     match name.strip_suffix("_per_1k") {
@@ -64,15 +64,15 @@ mod tests {
     fn a_change_description_omits_unchanged_fields() {
         let detail =
             json!({ "limits": { "rpm": 0, "tokens_per_day": 5 }, "team": null, "models": [], "tier": "standard" });
-        assert_eq!(change_in_words(&detail), "tokens per day 5, tier standard");
+        assert_eq!(describe_change(&detail), "tokens per day 5, tier standard");
         assert_eq!(
-            change_in_words(&json!({ "delta": -2_500_000_000_i64, "quota": "budget_nano_usd" })),
+            describe_change(&json!({ "delta": -2_500_000_000_i64, "quota": "budget_nano_usd" })),
             "by -$2.50, budget per month"
         );
         let detail = json!({
             "before": { "budget_nano_usd": 5_000_000_000_u64, "rpm": 60 },
             "limits": { "budget_nano_usd": 20_000_000_000_u64, "rpm": 0, "rps": 0 },
         });
-        assert_eq!(change_in_words(&detail), "budget per month $20.00 (was $5.00), rpm none (was 60)");
+        assert_eq!(describe_change(&detail), "budget per month $20.00 (was $5.00), rpm none (was 60)");
     }
 }

@@ -1,7 +1,7 @@
 //! The Audit log and cluster page: the nodes, and the history of changes with buttons to undo them.
 
-use crate::admin::part;
-use crate::audit_format::change_in_words;
+use crate::admin::url_segment;
+use crate::audit_format::describe_change;
 use crate::formatting::{count, text, time};
 use crate::layout::{Page, button, entries, table};
 use crate::view::View;
@@ -9,8 +9,9 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let audit =
-        view.asked("before").map_or_else(|| "/audit".to_owned(), |before| format!("/audit?before={}", part(before)));
+    let audit = view
+        .param("before")
+        .map_or_else(|| "/audit".to_owned(), |before| format!("/audit?before={}", url_segment(before)));
     let (cluster, databases, history, rules, audit) = tokio::join!(
         view.admin.get("/cluster"),
         view.admin.get("/database"),
@@ -25,7 +26,7 @@ pub(crate) async fn page(view: &View) -> Page {
         h2 { "Models and aliases" } (versions(view, &history))
         h2 { "Audit log" } (events(view, &audit, &rules))
     };
-    Page::new("Audit log and cluster", live).every(if view.asked("before").is_some() { 0 } else { 3 })
+    Page::new("Audit log and cluster", live).refresh_every(if view.param("before").is_some() { 0 } else { 3 })
 }
 
 fn nodes(view: &View, cluster: &Value, databases: &Value) -> Markup {
@@ -99,19 +100,19 @@ fn events(view: &View, audit: &Value, rules: &Value) -> Markup {
         time(&event["at"]),
         html! { (text(&event["actor"])) },
         html! { (text(&event["action"]).replace(['.', '_'], " ")) " " strong { (text(event.get("name").unwrap_or(&event["target_name"]))) } },
-        html! { span.small { (change_in_words(&event["detail"])) } },
+        html! { span.small { (describe_change(&event["detail"])) } },
         undo(view, event, rules),
     ]).collect();
     html! {
         (table(&["Time", "Actor", "Action", "Details", ""], audit, &rows, &html! { "No changes yet." }))
-        @if !audit["next"].is_null() { p { a href=(view.with(&[("before", &text(&audit["next"]))])) { "Older" } } }
+        @if !audit["next"].is_null() { p { a href=(view.url_with(&[("before", &text(&audit["next"]))])) { "Older" } } }
     }
 }
 
 /// Renders an Undo button if the event records the previous state.
 fn undo(view: &View, event: &Value, rules: &Value) -> Markup {
     let kind = text(&event["target_kind"]);
-    let id = part(&text(&event["target_id"]));
+    let id = url_segment(&text(&event["target_id"]));
     let before = &event["detail"]["before"];
     let fields: Vec<(String, String)> = before
         .as_object()

@@ -1,6 +1,6 @@
 //! The Batches page: each batch's progress, cost and expected completion, with a button to cancel it.
 
-use crate::admin::part;
+use crate::admin::url_segment;
 use crate::formatting::{count, money, text, time, with_commands};
 use crate::layout::{Page, button, entries, table};
 use crate::view::View;
@@ -8,14 +8,14 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let after = view.asked("after").map(|after| format!("?after={}", part(after)));
+    let after = view.param("after").map(|after| format!("?after={}", url_segment(after)));
     let found = view.admin.get(&format!("/batches{}", after.unwrap_or_default())).await;
     let rows: Vec<_> = entries(&found, "batches").map(|batch| row(view, batch)).collect();
     let live = html! {
         (table(&["Started", "Key", "Model", "Status", "Progress", "Cost", "Completion", ""], &found, &rows, &html! {
             "No batches yet. Create one with an SDK or with " code { "gateway batch run prompts.csv --model MODEL --out answers.csv" } "."
         }))
-        @if let Some(next) = found["next"].as_str() { p { a href=(view.with(&[("after", next)])) { "Older" } } }
+        @if let Some(next) = found["next"].as_str() { p { a href=(view.url_with(&[("after", next)])) { "Older" } } }
     };
     Page::new("Batches", live)
 }

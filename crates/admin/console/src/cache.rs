@@ -9,7 +9,7 @@ use maud::{Markup, html};
 pub(crate) async fn section(view: &View, kind: &str, id: &str) -> Markup {
     let scope = format!("{kind}:{id}");
     let address = format!("/caches/{kind}:{id}");
-    if kind == "user" || !view.may_call(&format!("put {address}")) {
+    if kind == "user" || !view.can_call(&format!("put {address}")) {
         return html! {};
     }
     let all = view.admin.get("/caches").await;

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 /// Renders a gauge of how much of a limit is used and how much is reserved by running requests.
-pub(crate) fn level(used: u64, held: u64, limit: u64) -> Markup {
+pub(crate) fn gauge(used: u64, held: u64, limit: u64) -> Markup {
     let percent = |part: u64| if limit == 0 { 0.0 } else { (part as f64 * 100.0 / limit as f64).min(100.0) };
     let taken = percent(used.saturating_add(held));
     let used = percent(used);

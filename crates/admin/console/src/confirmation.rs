@@ -1,13 +1,13 @@
 //! Builds the confirmation prompt for a change that could reject live traffic. The prompt shows how many requests of
 //! the last hour are affected, and from which keys.
 
-use crate::admin::{Admin, part};
+use crate::admin::{Admin, url_segment};
 use crate::formatting::{money, plural, text};
 use crate::layout::entries;
 use base::clock::wall_us;
 use http::Method;
 use serde_json::{Map, Value};
-use store::format::moment;
+use store::format::rfc3339;
 use store::identity::LIMITS;
 
 /// The scope types, each with its route and its usage grouping.
@@ -15,27 +15,32 @@ pub(crate) const LISTS: [(&str, &str, &str); 3] =
     [("key", "keys", "key"), ("user", "users", "user"), ("team", "teams", "team")];
 const HOUR_US: u64 = 3_600_000_000;
 /// The maximum number of a team's or user's keys that a prompt lists.
-const NAMED: usize = 20;
+const LISTED_MAX: usize = 20;
 
 /// Fetches the usage totals of the last hour, grouped by `by`.
-async fn sums(admin: &Admin, by: &str) -> Value {
+async fn recent_totals(admin: &Admin, by: &str) -> Value {
     // Round down to a quarter of an hour, for which totals are precomputed.
     let from = (wall_us() - HOUR_US) / (HOUR_US / 4) * (HOUR_US / 4);
-    admin.get(&format!("/usage/summary?by={by}&from={}", part(&moment(from)))).await
+    admin.get(&format!("/usage/summary?by={by}&from={}", url_segment(&rfc3339(from)))).await
 }
 
-fn calls_of(sums: &Value, id: &str) -> Option<u64> {
+fn request_count(sums: &Value, id: &str) -> Option<u64> {
     let found = entries(sums, "sums").find(|sum| sum["of"] == id || sum["name"] == id);
     (!sums.is_null()).then(|| found.and_then(|sum| sum["calls"].as_u64()).unwrap_or(0))
 }
 
 /// Returns the number of requests in the last hour for a key, user, team or model, or `None` if it is unavailable.
-pub(crate) async fn used_lately(admin: &Admin, by: &str, id: &str) -> Option<u64> {
-    calls_of(&sums(admin, by).await, id)
+pub(crate) async fn recent_requests(admin: &Admin, by: &str, id: &str) -> Option<u64> {
+    request_count(&recent_totals(admin, by).await, id)
 }
 
 /// Returns the confirmation prompt for a call, if it needs one.
-pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Map<String, Value>) -> Option<String> {
+pub(crate) async fn prompt_for(
+    admin: &Admin,
+    method: &Method,
+    path: &str,
+    body: &Map<String, Value>,
+) -> Option<String> {
     let (list, which) = path.strip_prefix('/')?.split_once('/')?;
     let is_end = *method == Method::DELETE;
     if list == "me" && is_end {
@@ -48,7 +53,8 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
         ));
     }
     if let ("quotas", Some((kind, id)), Some(models)) = (list, which.split_once(':'), body.get("models")) {
-        let calls = used_lately(admin, kind, id).await.filter(|calls| *calls > 0 && is_lowered(&Value::Null, body))?;
+        let calls =
+            recent_requests(admin, kind, id).await.filter(|calls| *calls > 0 && is_lowered(&Value::Null, body))?;
         return Some(format!(
             "This {kind} made {} in the last hour. With this limit, some requests to {} may be rejected.",
             plural(calls, "request"),
@@ -62,16 +68,16 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
         );
     }
     if list == "prices" && body.contains_key("from") {
-        return before_price(admin, path, body).await;
+        return price_prompt(admin, path, body).await;
     }
     if list == "pools" && *method == Method::PUT {
-        return before_pool(admin, which, body).await;
+        return pool_prompt(admin, which, body).await;
     }
     if let Some((kind, ..)) = LISTS.iter().find(|(_, known, _)| *known == list) {
         if which.contains('/') {
             return None;
         }
-        let one = admin.see(path).await.ok()?;
+        let one = admin.fetch(path).await.ok()?;
         let is_suspended = body.get("suspended").is_some_and(|suspended| *suspended == true);
         if !is_end && !is_suspended && !is_lowered(&one, body) {
             return None;
@@ -86,8 +92,8 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
             "With this limit, some requests may be rejected."
         };
         let then = if is_end && *kind == "user" { then.to_owned() + &keys(admin, &id).await } else { then.to_owned() };
-        let calls = used_lately(admin, kind, &id).await;
-        let whose = if *kind == "key" { String::new() } else { whose(admin, kind, &id).await };
+        let calls = recent_requests(admin, kind, &id).await;
+        let whose = if *kind == "key" { String::new() } else { describe_top_keys(admin, kind, &id).await };
         return match calls {
             Some(0) if !is_end && !is_suspended => None,
             Some(calls) => Some(format!("{name} made {} in the last hour{whose}. {then}", plural(calls, "request"))),
@@ -96,7 +102,7 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
     }
     if list == "models" && is_end {
         let name = percent_encoding::percent_decode_str(which).decode_utf8_lossy().into_owned();
-        let calls = used_lately(admin, "model", &name).await;
+        let calls = recent_requests(admin, "model", &name).await;
         let calls = calls.map_or_else(|| "an unknown number of requests".to_owned(), |calls| plural(calls, "request"));
         return Some(format!(
             "{name} received {calls} in the last hour. If you delete it, its requests will be rejected."
@@ -107,23 +113,24 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
 }
 
 /// Returns the confirmation prompt for adding or lowering a model's limit.
-async fn before_pool(admin: &Admin, which: &str, body: &Map<String, Value>) -> Option<String> {
-    let now = admin.see(&format!("/pools/{which}?stale=true")).await.unwrap_or_default();
+async fn pool_prompt(admin: &Admin, which: &str, body: &Map<String, Value>) -> Option<String> {
+    let now = admin.fetch(&format!("/pools/{which}?stale=true")).await.unwrap_or_default();
     let is_lower = |(name, new): (&String, &Value)| {
         new.as_u64().is_some_and(|new| new > 0 && now["limits"][name].as_u64().is_none_or(|old| old == 0 || new < old))
     };
     if !body.iter().any(is_lower) {
         return None;
     }
-    let sums = sums(admin, &format!("key&model={which}")).await;
+    let sums = recent_totals(admin, &format!("key&model={which}")).await;
     let calls: u64 = entries(&sums, "sums").filter_map(|sum| sum["calls"].as_u64()).sum();
     let then = "With this limit, some requests may be queued or rejected.";
-    (calls > 0)
-        .then(|| format!("This model received {} in the last hour{}. {then}", plural(calls, "request"), busiest(&sums)))
+    (calls > 0).then(|| {
+        format!("This model received {} in the last hour{}. {then}", plural(calls, "request"), format_busiest(&sums))
+    })
 }
 
 /// Returns the confirmation prompt for a backdated price: the change in cost and the budgets that it would exhaust.
-async fn before_price(admin: &Admin, path: &str, body: &Map<String, Value>) -> Option<String> {
+async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> Option<String> {
     let mut body = Value::from(body.clone());
     body["dry_run"] = true.into();
     let preview = match admin.call(Method::PUT, path, Some(&body)).await {
@@ -151,7 +158,7 @@ async fn before_price(admin: &Admin, path: &str, body: &Map<String, Value>) -> O
 
 /// Describes which keys stop working when a user is deleted, and which keep working.
 async fn keys(admin: &Admin, id: &str) -> String {
-    let Ok(keys) = admin.see(&format!("/users/{id}/keys")).await else { return String::new() };
+    let Ok(keys) = admin.fetch(&format!("/users/{id}/keys")).await else { return String::new() };
     let [stop, stay] =
         ["stop", "stay"].map(|list| text(&entries(&keys, list).map(|key| key["name"].clone()).collect()));
     format!(" Keys that will stop working: {stop}. Team keys that will keep working: {stay}.")
@@ -166,15 +173,18 @@ fn is_lowered(one: &Value, body: &Map<String, Value>) -> bool {
 }
 
 /// Describes the busiest keys of a user or team.
-async fn whose(admin: &Admin, kind: &str, id: &str) -> String {
-    busiest(&sums(admin, &format!("key&{kind}={id}")).await)
+async fn describe_top_keys(admin: &Admin, kind: &str, id: &str) -> String {
+    format_busiest(&recent_totals(admin, &format!("key&{kind}={id}")).await)
 }
 
-fn busiest(sums: &Value) -> String {
+fn format_busiest(sums: &Value) -> String {
     let mut keys: Vec<&Value> = entries(sums, "sums").collect();
     keys.sort_by_key(|sum| std::cmp::Reverse(sum["calls"].as_u64()));
-    let named: Vec<String> =
-        keys.iter().take(NAMED).map(|sum| format!("{} from {}", text(&sum["calls"]), text(&sum["name"]))).collect();
+    let named: Vec<String> = keys
+        .iter()
+        .take(LISTED_MAX)
+        .map(|sum| format!("{} from {}", text(&sum["calls"]), text(&sum["name"])))
+        .collect();
     if named.is_empty() { String::new() } else { format!(": {}", named.join(", ")) }
 }
 

@@ -6,16 +6,16 @@ use maud::html;
 
 pub(crate) fn page(view: &View) -> Page {
     let body = html! {
-        @if view.asked("done").is_some() { p.verdict.good { "You are signed in. Close this page and return to your terminal." } }
+        @if view.param("done").is_some() { p.verdict.good { "You are signed in. Close this page and return to your terminal." } }
         @else {
             p { "An application wants to use models on your behalf until your session expires. " strong { "Continue only if you just started the application yourself" }
                 " and it shows this code." }
             (form(view, "post /me/devices", &html! { div.row {
                 input type="hidden" name="_then" value="/console/device?done=1";
-                label { "Code" input name="code" value=[view.asked("code")] autocomplete="off" required; }
+                label { "Code" input name="code" value=[view.param("code")] autocomplete="off" required; }
                 button.main { "Authorize" }
             } }))
         }
     };
-    Page::new("Authorize an application", html! {}).with(body).every(0)
+    Page::new("Authorize an application", html! {}).with_static(body).refresh_every(0)
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use store::identity::Dollars;
 
 /// Renders the three-sentence summary of a decision, followed by its details.
-pub(crate) fn story(story: &Value) -> Markup {
+pub(crate) fn render(story: &Value) -> Markup {
     let limit = &story["limit"];
     html! {
         @for (place, sentence) in entries(story, "sentences").enumerate() { p.verdict[place == 0] { (text(sentence)) } }
@@ -21,7 +21,7 @@ pub(crate) fn story(story: &Value) -> Markup {
             }
         }
         @if story["is_of_flood"] == true { p.quiet { "This request was one of many identical rejections. The details are from the first of them." } }
-        h2 { "Attempts" } (tries(story))
+        h2 { "Attempts" } (attempts_table(story))
         @if entries(story, "held_by").next().is_some() {
             h2 { "Keys that used the limit" }
             p.quiet { @if story["held_since"].is_null() { "At the time of the request." } @else { "Since " (time(&story["held_since"])) "." } }
@@ -34,7 +34,7 @@ pub(crate) fn story(story: &Value) -> Markup {
     }
 }
 
-fn tries(story: &Value) -> Markup {
+fn attempts_table(story: &Value) -> Markup {
     let amounts = |of: &Value| match (of["quota_tokens"].as_u64(), of["cost_nano_usd"].as_u64()) {
         (Some(tokens), Some(cost)) => html! { (count(tokens)) " tokens" @if cost > 0 { ", " (money(cost)) } },
         _ => html! { "–" },
@@ -45,7 +45,7 @@ fn tries(story: &Value) -> Markup {
     let row = |one: &Value| {
         vec![
             html! { (text(&one["model"])) @if !one["target"].is_null() && one["target"] != one["model"] { ", target " (text(&one["target"])) } },
-            html! { span class=(if one["outcome"] == "served" { "good" } else { "bad" }) { (text(&one["outcome"])) } " " (text(&one["status"])) },
+            html! { span class=(if one["outcome"] == "served" { "good" } else { "bad" }) { (base::format::attempt_outcome(&text(&one["outcome"]))) } " " (text(&one["status"])) },
             html! { (took(one["wait_us"].as_u64().unwrap_or(0))) },
             amounts(&one["reserved"]),
             amounts(&one["charged"]),

@@ -6,28 +6,28 @@ use crate::view::View;
 use maud::{Markup, html};
 use serde_json::Value;
 
-const SET: &str = "put /firewall/rules/*";
-const SETTINGS: &str = "put /firewall/settings";
+const SET_RULE_ROUTE: &str = "put /firewall/rules/*";
+const SETTINGS_ROUTE: &str = "put /firewall/settings";
 
 pub(crate) async fn page(view: &View) -> Page {
-    let by = view.asked("by").filter(|by| ["team", "key"].contains(by));
+    let by = view.param("by").filter(|by| ["team", "key"].contains(by));
     let stats = by.map_or_else(|| "/firewall/stats".to_owned(), |by| format!("/firewall/stats?by={by}"));
     let (rules, stats) = tokio::join!(view.admin.get("/firewall"), view.admin.get(&stats));
     let live = html! {
-        h2 { "Rules" } (in_force(&rules))
+        h2 { "Rules" } (rules_table(&rules))
         h2 { "Matches in the last seven days" }
         p { @for (by, name) in [("", "By rule"), ("team", "By team"), ("key", "By key")] {
-            a.button href=(view.with(&[("by", by)])) { (name) } " "
+            a.button href=(view.url_with(&[("by", by)])) { (name) } " "
         } }
-        (found(&stats, by.is_some()))
+        (matches_table(&stats, by.is_some()))
         h2 { "Masked examples" } (examples(&stats))
         h2 { "Coding agents" } (agents(view, &rules))
     };
-    Page::new("Guardrails", live).with(forms(view, &rules)).every(30)
+    Page::new("Guardrails", live).with_static(forms(view, &rules)).refresh_every(30)
 }
 
 /// Describes the scope of a setting, by name if it has one.
-fn whose(of: &Value) -> String {
+fn scope_label(of: &Value) -> String {
     let scope = text(&of["for"]);
     match scope.split_once(':') {
         Some((kind, id)) => format!("{kind} {}", of["name"].as_str().unwrap_or(id)),
@@ -35,13 +35,13 @@ fn whose(of: &Value) -> String {
     }
 }
 
-fn in_force(rules: &Value) -> Markup {
+fn rules_table(rules: &Value) -> Markup {
     let looks = |rule: &&Value| entries(rule, "modes").any(|mode| mode["mode"] != "disabled");
     let rows: Vec<Vec<Markup>> = entries(rules, "rules").filter(looks).map(|rule| vec![
         html! { (text(&rule["name"])) },
         html! { (text(&rule["description"])) @if let Some(reads) = rule.get("reads") { div.small { (cost(reads, &rule["service"])) } } },
-        html! { @for mode in entries(rule, "modes") { div { (text(&mode["mode"])) " for " (whose(mode)) } } },
-        html! { (text(&rule["allow"])) @for of in entries(rule, "allow_for") { div { (text(&of["allow"])) " for " (whose(of)) } } },
+        html! { @for mode in entries(rule, "modes") { div { (text(&mode["mode"])) " for " (scope_label(mode)) } } },
+        html! { (text(&rule["allow"])) @for of in entries(rule, "allow_for") { div { (text(&of["allow"])) " for " (scope_label(of)) } } },
     ]).collect();
     let none =
         html! { "No rules are enabled. Start by setting all rules to monitor mode, which does not change requests." };
@@ -58,7 +58,7 @@ fn cost(reads: &Value, service: &Value) -> Markup {
     }
 }
 
-fn found(stats: &Value, has_whose: bool) -> Markup {
+fn matches_table(stats: &Value, has_whose: bool) -> Markup {
     let each = entries(stats, "rules").flat_map(|rule| ["monitor", "redact", "enforce"].map(|mode| (rule, mode)));
     let rows = each.filter(|(rule, mode)| rule[mode]["found"] != 0).map(|(rule, mode)| {
         let [requests, found] = ["requests", "found"].map(|what| count(rule[mode][what].as_u64().unwrap_or(0)));
@@ -82,14 +82,17 @@ fn examples(stats: &Value) -> Markup {
 
 fn agents(view: &View, rules: &Value) -> Markup {
     let row = |of: &Value| {
-        vec![html! { (whose(of)) }, button(view, SETTINGS, &[("no_coding_agent", &text(&of["for"]))], "Remove")]
+        vec![
+            html! { (scope_label(of)) },
+            button(view, SETTINGS_ROUTE, &[("no_coding_agent", &text(&of["for"]))], "Remove"),
+        ]
     };
     let rows: Vec<Vec<Markup>> = entries(rules, "coding_agents").map(row).collect();
     table(&["Scope", ""], rules, &rows, &html! { "No coding agents are configured." })
 }
 
 fn forms(view: &View, rules: &Value) -> Markup {
-    if view.only_looks() {
+    if view.is_read_only() {
         return html! {};
     }
     let choice = |label: &str, name: &str, options: &[&str]| {
@@ -105,16 +108,16 @@ fn forms(view: &View, rules: &Value) -> Markup {
     let names: Vec<&str> =
         std::iter::once("all").chain(entries(rules, "rules").filter_map(|rule| rule["name"].as_str())).collect();
     html! {
-        section { h2 { "Set a rule" } (form(view, SET, &html! {
+        section { h2 { "Set a rule" } (form(view, SET_RULE_ROUTE, &html! {
             div.fields { (choice("Rule", "_of", &names)) (does) (field("Exceptions", "allow:texts", "unchanged, or *@example.com")) }
             button.main { "Save rule" }
         })) }
-        section { h2 { "Add a coding agent" } (form(view, SETTINGS, &html! {
+        section { h2 { "Add a coding agent" } (form(view, SETTINGS_ROUTE, &html! {
             label { "Scope" input name="coding_agent" placeholder="key:NAME or team:NAME" autocomplete="off" required; }
             button { "Add coding agent" }
             p.quiet { "Model output is not redacted for a coding agent, and the agent's own secrets are restored in all tool arguments." }
         })) }
-        @if view.is_root() { section { h2 { "Add an external guardrail" } (form(view, SET, &html! {
+        @if view.is_root() { section { h2 { "Add an external guardrail" } (form(view, SET_RULE_ROUTE, &html! {
             div.fields {
                 label { "Rule name" input name="_of" placeholder="names" autocomplete="off" required; }
                 (does)

@@ -1,6 +1,6 @@
 //! Reads a submitted form within limits on its size and its number of fields.
 
-use crate::admin::Refused;
+use crate::admin::ConsoleError;
 use axum::RequestExt;
 use axum::body::to_bytes;
 use axum::extract::{Form, Request};
@@ -13,8 +13,8 @@ pub(crate) type Fields = Vec<(String, String)>;
 const FIELDS_MAX: usize = 1_000;
 
 /// Reads a URL-encoded form of at most `bytes_max` bytes.
-pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, Refused> {
-    let too_large = || Refused {
+pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, ConsoleError> {
+    let too_large = || ConsoleError {
         status: StatusCode::PAYLOAD_TOO_LARGE,
         message: format!("The form is larger than {} KiB, or has more than 1,000 fields.", bytes_max >> 10),
     };
@@ -25,6 +25,6 @@ pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Fields, R
     }
     match Request::from_parts(head, bytes.into()).extract::<Form<Fields>, _>().await {
         Ok(Form(fields)) => Ok(fields),
-        Err(error) => Err(Refused { status: error.status(), message: error.body_text() }),
+        Err(error) => Err(ConsoleError { status: error.status(), message: error.body_text() }),
     }
 }

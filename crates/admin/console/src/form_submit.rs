@@ -12,10 +12,10 @@
 //! - `_sure` indicates that the user confirmed the action.
 
 use crate::Console;
-use crate::admin::{Refused, part};
-use crate::cookie_auth::{self, own_page};
+use crate::admin::{ConsoleError, url_segment};
+use crate::cookie_auth::{self, safe_redirect};
 use crate::form::{self, Fields};
-use crate::formatting::{text, typed_count};
+use crate::formatting::{parse_count, text};
 use crate::layout::{self, entries};
 use crate::{confirmation, preview};
 use axum::extract::{Request, State};
@@ -31,7 +31,7 @@ const FORM_BYTES_MAX: usize = 2 << 20;
 /// The total size of a form's `json` fields, which take about a hundred times as much memory once parsed.
 const JSON_BYTES_MAX: usize = 64 << 10;
 
-pub(crate) async fn call(State(console): State<Console>, request: Request) -> Response {
+pub(crate) async fn submit(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, _)) = console.admin(&request) else {
         return cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await;
     };
@@ -40,33 +40,35 @@ pub(crate) async fn call(State(console): State<Console>, request: Request) -> Re
         Err(refused) => return refused.into_response(),
     };
     let said = |name: &str| fields.iter().find(|field| field.0 == name).map_or("", |field| field.1.trim());
-    let back = own_page(said("_back")).to_owned();
+    let back = safe_redirect(said("_back")).to_owned();
     let (method, path) = said("_call").split_once(' ').unwrap_or_default();
     let method = method.to_uppercase().parse::<Method>().unwrap_or_default();
-    let path = path.replacen('*', &part(said("_of")), 1);
+    let path = path.replacen('*', &url_segment(said("_of")), 1);
     let body = match body(&fields) {
         Ok(body) => body,
-        Err(problem) => return Refused::invalid(problem).into_response(),
+        Err(problem) => return ConsoleError::invalid(problem).into_response(),
     };
     if said("_sure").is_empty() {
         // Prefer the preview, which is more informative than a request count.
-        let question = match preview::before(&admin, &method, &path, &body).await {
+        let question = match preview::for_change(&admin, &method, &path, &body).await {
             None => {
-                confirmation::before(&admin, &method, &path, &body).await.map(|question| html! { p { (question) } })
+                confirmation::prompt_for(&admin, &method, &path, &body).await.map(|question| html! { p { (question) } })
             }
             preview => preview,
         };
         if let Some(question) = question {
-            return asked(&question, &fields, &back).into_response();
+            return confirmation_page(&question, &fields, &back).into_response();
         }
     }
     let body = (method != Method::DELETE).then_some(Value::Object(body));
     match admin.call(method, &path, body.as_ref()).await {
         Ok(answer) if answer["key"].is_string() && answer["prefix"].is_string() => {
-            once(&answer, path.starts_with("/me/")).into_response()
+            new_key_page(&answer, path.starts_with("/me/")).into_response()
         }
-        Ok(answer) if answer["tried"].is_array() => tried(&answer, &back).into_response(),
-        Ok(_) => Redirect::to(if said("_then").is_empty() { &back } else { own_page(said("_then")) }).into_response(),
+        Ok(answer) if answer["tried"].is_array() => test_results_page(&answer, &back).into_response(),
+        Ok(_) => {
+            Redirect::to(if said("_then").is_empty() { &back } else { safe_redirect(said("_then")) }).into_response()
+        }
         Err(refused) => refused.into_response(),
     }
 }
@@ -82,11 +84,11 @@ fn body(fields: &Fields) -> Result<Map<String, Value>, String> {
     let mut body = Map::new();
     if let (Some(name), Some(value)) = (said("_name"), said("_value")) {
         let kind = if name.contains("nano_usd") { "dollars" } else { "count" };
-        body.insert(name.to_owned(), typed(name, kind, value)?);
+        body.insert(name.to_owned(), parse_field(name, kind, value)?);
     }
     for (name, value) in fields.iter().filter(|(name, value)| !name.starts_with('_') && !value.trim().is_empty()) {
         let (name, kind) = name.split_once(':').unwrap_or((name, ""));
-        let value = typed(name, kind, value.trim())?;
+        let value = parse_field(name, kind, value.trim())?;
         let conflict =
             |table: &str| format!("The form sets both `{table}` and a field inside it. Send only one of them.");
         match name.split_once('.') {
@@ -101,17 +103,17 @@ fn body(fields: &Fields) -> Result<Map<String, Value>, String> {
     Ok(body)
 }
 
-fn typed(name: &str, kind: &str, value: &str) -> Result<Value, String> {
+fn parse_field(name: &str, kind: &str, value: &str) -> Result<Value, String> {
     const DAY_S: u64 = 86_400;
     let number = || {
-        typed_count(value).ok_or_else(|| {
+        parse_count(value).ok_or_else(|| {
             format!("`{value}` is not a whole number. Check the value of \"{}\".", name.replace('_', " "))
         })
     };
     Ok(match kind {
         "count" => number()?.into(),
         "days" => number()?.saturating_mul(DAY_S).into(),
-        "dollars" if typed_count(value) == Some(0) => 0.into(),
+        "dollars" if parse_count(value) == Some(0) => 0.into(),
         "dollars" => {
             let nano = nano_usd(value.trim_start_matches('$').trim());
             nano.ok_or_else(|| format!("`{value}` is not a dollar amount. Enter a number, e.g. 25 or 0.5."))?.into()
@@ -130,8 +132,8 @@ fn typed(name: &str, kind: &str, value: &str) -> Result<Value, String> {
 }
 
 /// Renders the confirmation page, which carries the submitted fields.
-fn asked(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
-    layout::bare(
+fn confirmation_page(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
+    layout::bare_page(
         "Are you sure?",
         &html! {
             form.door method="post" action="/console/call" {
@@ -147,12 +149,12 @@ fn asked(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
 }
 
 /// Renders a new API key in plaintext. The key is never shown again.
-fn once(answer: &Value, is_own: bool) -> impl IntoResponse {
+fn new_key_page(answer: &Value, is_own: bool) -> impl IntoResponse {
     let address = match is_own {
         true => "/console/me".to_owned(),
-        false => format!("/console/people/{}", part(&format!("key:{}", text(&answer["id"])))),
+        false => format!("/console/people/{}", url_segment(&format!("key:{}", text(&answer["id"])))),
     };
-    layout::bare(
+    layout::bare_page(
         "API key",
         &html! {
             div.door {
@@ -166,14 +168,14 @@ fn once(answer: &Value, is_own: bool) -> impl IntoResponse {
 }
 
 /// Renders the results of testing a model's targets.
-fn tried(answer: &Value, back: &str) -> impl IntoResponse {
+fn test_results_page(answer: &Value, back: &str) -> impl IntoResponse {
     let call = |call: &Value| -> Markup {
         let works = call["works"] == true;
         html! { li class=(if works { "good" } else { "bad" }) {
             (text(&call["call"])) @if works { " request succeeded in " (text(&call["took_ms"])) " ms" } @else { " request failed: " (text(&call["why"])) }
         } }
     };
-    layout::bare(
+    layout::bare_page(
         "Model test results",
         &html! {
             div.door {
@@ -193,13 +195,13 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn of(fields: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
+    fn parse_body(fields: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
         body(&fields.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 
     #[test]
     fn fields_become_the_body_of_a_call() {
-        let said = of(&[
+        let said = parse_body(&[
             ("_call", "post /keys"),
             ("name", " a b "),
             ("team", ""),
@@ -215,8 +217,12 @@ mod tests {
             "models": ["a", "b"], "expires_in_s": 172_800, "new": true,
         });
         assert_eq!(Value::from(said.unwrap()), expected);
-        assert_eq!(Value::from(of(&[("_name", "rpm"), ("_value", "0")]).unwrap()), json!({ "rpm": 0 }));
-        assert!(of(&[("_name", "rpm"), ("_value", "1,5")]).unwrap_err().contains("`1,5` is not a whole number"));
-        assert!(of(&[("_name", "budget_nano_usd"), ("_value", "2,50")]).unwrap_err().contains("e.g. 25 or 0.5"));
+        assert_eq!(Value::from(parse_body(&[("_name", "rpm"), ("_value", "0")]).unwrap()), json!({ "rpm": 0 }));
+        assert!(
+            parse_body(&[("_name", "rpm"), ("_value", "1,5")]).unwrap_err().contains("`1,5` is not a whole number")
+        );
+        assert!(
+            parse_body(&[("_name", "budget_nano_usd"), ("_value", "2,50")]).unwrap_err().contains("e.g. 25 or 0.5")
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use store::format::moment;
+use store::format::rfc3339;
 
 pub(crate) use base::format::{count, duration as took, money, plural, signed_money as cost};
 
@@ -49,7 +49,7 @@ pub(crate) fn quota_title(quota: &Value) -> String {
 
 /// Returns a time element, which the browser shows in `quotas.time_zone`.
 pub(crate) fn time(at: &Value) -> Markup {
-    let text = at.as_u64().map(moment).or_else(|| at.as_str().map(str::to_owned));
+    let text = at.as_u64().map(rfc3339).or_else(|| at.as_str().map(str::to_owned));
     html! {
         @if let Some(at) = text {
             // Truncate to seconds, because a recomputed time differs slightly even if nothing has changed.
@@ -80,7 +80,7 @@ pub(crate) fn with_commands(text: &str) -> Markup {
 }
 
 /// Parses an integer as users type it. `200 000`, `200,000` and `200_000` are equivalent. Ambiguous input is rejected.
-pub(crate) fn typed_count(typed: &str) -> Option<u64> {
+pub(crate) fn parse_count(typed: &str) -> Option<u64> {
     let groups: Vec<&str> = typed.trim().split([' ', ',', '_', '\'', '\u{202f}', '\u{a0}']).collect();
     let are_thousands =
         groups.len() == 1 || ((1..=3).contains(&groups[0].len()) && groups[1..].iter().all(|group| group.len() == 3));
@@ -108,10 +108,10 @@ mod tests {
     #[test]
     fn numbers_are_parsed_as_users_type_them() {
         for typed in ["200000", "200 000", "200,000", "200_000", " 200'000 "] {
-            assert_eq!(typed_count(typed), Some(200_000), "{typed}");
+            assert_eq!(parse_count(typed), Some(200_000), "{typed}");
         }
         for typed in ["", "2,5", "1.5", "200.000", "-5", "5k", "1,0000", ",500"] {
-            assert_eq!(typed_count(typed), None, "{typed}");
+            assert_eq!(parse_count(typed), None, "{typed}");
         }
     }
 }

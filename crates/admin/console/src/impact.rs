@@ -1,7 +1,7 @@
 //! The Impact page: the keys that were rejected or charged under one limit during a period, with a button to refund
 //! budgets.
 
-use crate::admin::part;
+use crate::admin::url_segment;
 use crate::formatting::{count, money, text, time};
 use crate::layout::{Page, button, entries, table};
 use crate::view::View;
@@ -19,27 +19,27 @@ const FIELDS: [(&str, &str, &str); 4] = [
 pub(crate) async fn page(view: &View) -> Page {
     let search = html! {
         form.row method="get" action="/console/requests/damage" data-plain {
-            @for (name, label, hint) in FIELDS { label { (label) input name=(name) placeholder=(hint) value=[view.asked(name)]; } }
+            @for (name, label, hint) in FIELDS { label { (label) input name=(name) placeholder=(hint) value=[view.param(name)]; } }
             button { "Show" }
         }
     };
-    let asked = FIELDS.iter().filter_map(|(name, ..)| Some(format!("{name}={}", part(view.asked(name)?))));
-    let live = match view.asked("limit") {
+    let asked = FIELDS.iter().filter_map(|(name, ..)| Some(format!("{name}={}", url_segment(view.param(name)?))));
+    let live = match view.param("limit") {
         None => {
             html! { p.quiet { "To see the impact of a retry loop or a wrong limit, enter the scope of the limit and a start time." } }
         }
         Some(limit) => {
             match view.admin.call(Method::GET, &format!("/damage?{}", asked.collect::<Vec<_>>().join("&")), None).await
             {
-                Ok(damage) => shown(view, limit, &damage),
+                Ok(damage) => render_impact(view, limit, &damage),
                 Err(refused) => html! { p.trouble { (refused.message) } },
             }
         }
     };
-    Page::new("Impact", live).below(search).every(0)
+    Page::new("Impact", live).with_header(search).refresh_every(0)
 }
 
-fn shown(view: &View, limit: &str, damage: &Value) -> Markup {
+fn render_impact(view: &View, limit: &str, damage: &Value) -> Markup {
     let key = |one: &Value| {
         let of = |field: &str| one[field].as_u64().unwrap_or(0);
         let numbers = ["refused", "calls", "tokens"].map(|field| html! { (count(of(field))) });
@@ -55,7 +55,7 @@ fn shown(view: &View, limit: &str, damage: &Value) -> Markup {
     let (keys, quotas): (Vec<Vec<Markup>>, Vec<_>) =
         (entries(damage, "keys").map(key).collect(), entries(damage, "gives_back").map(quota).collect());
     let [from, to] = ["from", "to"].map(|field| text(&damage[field]));
-    let fields = [("limit", limit), ("from", &from), ("to", &to), ("key", view.asked("key").unwrap_or_default())];
+    let fields = [("limit", limit), ("from", &from), ("to", &to), ("key", view.param("key").unwrap_or_default())];
     html! {
         p { "From " (time(&damage["from"])) " until " (time(&damage["to"])) ". " (text(&damage["summary"])) }
         (table(&["Key", "Rejected", "Requests", "Tokens", "Cost"], damage, &keys, &html! {}))

@@ -1,6 +1,6 @@
 //! The components that all pages share: the layout, tables, forms and buttons.
 
-use crate::admin::Refused;
+use crate::admin::ConsoleError;
 use crate::view::View;
 use axum::response::{Html, IntoResponse, Response};
 use http::StatusCode;
@@ -25,28 +25,28 @@ impl Page {
         Self { title: title.to_owned(), above: nothing(), live, still: nothing(), every_s: 2 }
     }
 
-    pub(crate) fn below(self, above: Markup) -> Self {
+    pub(crate) fn with_header(self, above: Markup) -> Self {
         Self { above, ..self }
     }
 
-    pub(crate) fn with(self, still: Markup) -> Self {
+    pub(crate) fn with_static(self, still: Markup) -> Self {
         Self { still, ..self }
     }
 
-    pub(crate) fn every(self, every_s: u64) -> Self {
+    pub(crate) fn refresh_every(self, every_s: u64) -> Self {
         Self { every_s, ..self }
     }
 
     /// Renders the live part, with notices about data that could not be fetched.
-    pub(crate) fn live(&self, view: &View) -> Markup {
+    pub(crate) fn render_live(&self, view: &View) -> Markup {
         html! {
-            @for trouble in view.admin.troubles() { p.trouble role="status" { (trouble) } }
+            @for trouble in view.admin.notices() { p.trouble role="status" { (trouble) } }
             (self.live)
         }
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for ConsoleError {
     fn into_response(self) -> Response {
         let title = if self.status == StatusCode::NOT_FOUND { "Not found" } else { "Request failed" };
         let body = html! {
@@ -56,7 +56,7 @@ impl IntoResponse for Refused {
                 p { a href="/console" { "Go to the overview" } }
             }
         };
-        (self.status, bare(title, &body)).into_response()
+        (self.status, bare_page(title, &body)).into_response()
     }
 }
 
@@ -80,20 +80,20 @@ fn document(title: &str, body: &Markup) -> Html<String> {
 }
 
 /// Renders a page without the menu.
-pub(crate) fn bare(title: &str, body: &Markup) -> Html<String> {
+pub(crate) fn bare_page(title: &str, body: &Markup) -> Html<String> {
     document(title, &html! { main #main { (body) } })
 }
 
-pub(crate) fn whole(view: &View, page: Page) -> Html<String> {
+pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
     let here = view.parts.first().map_or("", String::as_str);
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         nav aria-label="Pages" {
             strong { "Tokligence" }
-            @if view.offers("people") {
+            @if view.offers_page("people") {
                 form method="get" action="/console/find" role="search" aria-label="Everything" data-plain {
                     input #find type="search" name="q" aria-label="Search" aria-keyshortcuts="Control+K Meta+K" placeholder="Search (Ctrl K)"
-                        value=[view.asked("q")] autocomplete="off";
+                        value=[view.param("q")] autocomplete="off";
                 }
             }
             @for (path, name) in view.menu() {
@@ -106,7 +106,7 @@ pub(crate) fn whole(view: &View, page: Page) -> Html<String> {
             h1 { (page.title) }
             p #lost role="status" hidden { "This node is not responding. The data below may be out of date. The page will refresh automatically." }
             (page.above)
-            div #live data-live=[(page.every_s > 0).then_some(page.every_s)] { (page.live(view)) }
+            div #live data-live=[(page.every_s > 0).then_some(page.every_s)] { (page.render_live(view)) }
             (page.still)
         }
     };
@@ -114,7 +114,7 @@ pub(crate) fn whole(view: &View, page: Page) -> Html<String> {
 }
 
 /// The headings of numeric columns, whose digits are aligned.
-const NUMBERS: [&str; 11] = [
+const NUMERIC_COLUMNS: [&str; 11] = [
     "Succeeded",
     "Upstream errors",
     "Interrupted",
@@ -130,7 +130,7 @@ const NUMBERS: [&str; 11] = [
 
 /// Renders a table. Without rows, it shows `empty`, or an unavailability notice if `from` is null.
 pub(crate) fn table(head: &[&str], from: &Value, rows: &[Vec<Markup>], empty: &Markup) -> Markup {
-    let is_number = |name: &str| NUMBERS.contains(&name);
+    let is_number = |name: &str| NUMERIC_COLUMNS.contains(&name);
     // More text columns do not fit on a phone, so each row is shown there as a card.
     let has_cards = head.iter().filter(|name| !is_number(name)).count() > 3 || head.len() > 7;
     html! {
@@ -158,7 +158,7 @@ pub(crate) fn entries<'a>(answer: &'a Value, name: &str) -> impl Iterator<Item =
 ///
 /// Read-only users see only the forms that `View::may_call` allows, such as the forms for their own keys.
 pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
-    if !view.may_call(call) {
+    if !view.can_call(call) {
         return html! {};
     }
     html! {
@@ -188,6 +188,6 @@ pub(crate) fn field(label: &str, name: &str, hint: &str) -> Markup {
     html! { label { (label) input name=(name) placeholder=(hint) autocomplete="off"; } }
 }
 
-pub(crate) fn required(label: &str, name: &str, hint: &str) -> Markup {
+pub(crate) fn required_field(label: &str, name: &str, hint: &str) -> Markup {
     html! { label { (label) input name=(name) placeholder=(hint) autocomplete="off" required; } }
 }

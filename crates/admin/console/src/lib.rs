@@ -39,7 +39,7 @@ mod spend;
 mod users;
 mod view;
 
-use crate::admin::{Admin, Known, Refused};
+use crate::admin::{Admin, ConsoleError, FallbackCache};
 use crate::layout::Page;
 use crate::view::View;
 use axum::Router;
@@ -56,19 +56,19 @@ use http::header::{
 use http::{Extensions, HeaderName, HeaderValue, Method};
 use std::sync::Arc;
 
-pub use audit_format::change_in_words;
-pub use cookie_auth::{Door, link};
+pub use audit_format::describe_change;
+pub use cookie_auth::{CookieAuth, link};
 
 /// The content security policy, which forbids external resources, inline scripts and framing.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// The state that all pages share.
 #[derive(Clone, Debug)]
 pub(crate) struct Console {
     routes: Router,
-    door: Arc<Door>,
-    known: Arc<Known>,
+    door: Arc<CookieAuth>,
+    known: Arc<FallbackCache>,
     sign_ins: Arc<sign_in_limit::SignInLimit>,
     calendar: Calendar,
 }
@@ -81,22 +81,22 @@ pub(crate) struct Caller(Extensions);
 ///
 /// `C` is the request extension from which the admin routes learn a request's origin. Times are shown in the calendar's
 /// time zone.
-pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, door: Door, calendar: Calendar) -> Router {
+pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, door: CookieAuth, calendar: Calendar) -> Router {
     let console = Console { routes, door: Arc::new(door), known: Arc::default(), sign_ins: Arc::default(), calendar };
     Router::new()
-        .route("/console", get(shown))
-        .route("/console/", get(shown))
-        .route("/console/{*page}", get(shown))
+        .route("/console", get(serve_page))
+        .route("/console/", get(serve_page))
+        .route("/console/{*page}", get(serve_page))
         .route("/console/style.css", get(async || asset("text/css", include_str!("style.css"))))
         .route("/console/console.js", get(async || asset("text/javascript", include_str!("console.js"))))
-        .route("/console/enter/{ticket}", get(cookie_auth::enter))
+        .route("/console/enter/{ticket}", get(cookie_auth::sign_in_with_link))
         .route("/console/sign-in", post(cookie_auth::sign_in))
-        .route("/console/sign-in/{issuer}", get(sign_in::begin))
-        .route("/console/signed-in", get(sign_in::end))
+        .route("/console/sign-in/{issuer}", get(sign_in::start))
+        .route("/console/signed-in", get(sign_in::callback))
         .route("/console/sign-out", post(cookie_auth::sign_out))
-        .route("/console/call", post(form_submit::call))
+        .route("/console/call", post(form_submit::submit))
         .route("/console/files/{file}", get(file))
-        .layer(from_fn(guarded::<C>))
+        .layer(from_fn(security_middleware::<C>))
         .with_state(console)
 }
 
@@ -104,9 +104,9 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=3600")], text).into_response()
 }
 
-async fn guarded<C: Clone + Send + Sync + 'static>(mut request: Request, next: Next) -> Response {
-    if *request.method() != Method::GET && !cookie_auth::is_own(request.headers(), request.uri()) {
-        return Refused::forbidden("The request was blocked because it came from another site.").into_response();
+async fn security_middleware<C: Clone + Send + Sync + 'static>(mut request: Request, next: Next) -> Response {
+    if *request.method() != Method::GET && !cookie_auth::is_same_origin(request.headers(), request.uri()) {
+        return ConsoleError::forbidden("The request was blocked because it came from another site.").into_response();
     }
     let mut caller = Caller::default();
     if let Some(sender) = request.extensions().get::<C>() {
@@ -116,7 +116,7 @@ async fn guarded<C: Clone + Send + Sync + 'static>(mut request: Request, next: N
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     let fixed: [(HeaderName, &str); 3] =
-        [(CONTENT_SECURITY_POLICY, POLICY), (X_CONTENT_TYPE_OPTIONS, "nosniff"), (REFERRER_POLICY, "same-origin")];
+        [(CONTENT_SECURITY_POLICY, CSP), (X_CONTENT_TYPE_OPTIONS, "nosniff"), (REFERRER_POLICY, "same-origin")];
     for (name, value) in fixed {
         headers.insert(name, HeaderValue::from_static(value));
     }
@@ -125,43 +125,43 @@ async fn guarded<C: Clone + Send + Sync + 'static>(mut request: Request, next: N
 }
 
 /// Serves a page, or a live update of a page that is open in a browser.
-async fn shown(State(console): State<Console>, request: Request) -> Response {
+async fn serve_page(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, role)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
-    let view = View::of(admin, role, request.uri(), console.calendar.clone());
-    if view.parts.is_empty() && !view.offers("") {
+    let view = View::new(admin, role, request.uri(), console.calendar.clone());
+    if view.parts.is_empty() && !view.offers_page("") {
         return Redirect::to(&format!("/console/{}", view.menu().next().map_or("me", |(path, _)| path)))
             .into_response();
     }
     let headers = request.headers();
     let is_live = headers.get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
     match page(&view).await {
-        _ if view.admin.is_out() => {
+        _ if view.admin.is_signed_out() => {
             cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await
         }
         Ok(page) if is_live => {
             let last_seen = headers.get("last-event-id").map_or(&[][..], |id| id.as_bytes());
             live::event(&view, &page, last_seen).into_response()
         }
-        Ok(page) => layout::whole(&view, page).into_response(),
+        Ok(page) => layout::full_page(&view, page).into_response(),
         Err(refused) => refused.into_response(),
     }
 }
 
 /// Renders the page for the view's path.
-pub(crate) async fn page(view: &View) -> Result<Page, Refused> {
+pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
     let parts: Vec<&str> = view.parts.iter().map(String::as_str).collect();
     match parts[..] {
         [] => Ok(overview::page(view).await),
         ["people"] => Ok(users::page(view).await),
         ["people", scope] => scope_page::page(view, scope).await,
         ["models"] => Ok(models::page(view).await),
-        ["models", ..] => models::one(view, &parts[1..].join("/")).await,
+        ["models", ..] => models::detail_page(view, &parts[1..].join("/")).await,
         ["money"] => Ok(spend::page(view).await),
         ["requests"] => Ok(requests::page(view).await),
         ["requests", "advice"] => Ok(preview::advice(view).await),
         ["requests", "batches"] => Ok(batches::page(view).await),
         ["requests", "damage"] => Ok(impact::page(view).await),
-        ["requests", id] => Ok(requests::one(view, id).await),
+        ["requests", id] => Ok(requests::detail_page(view, id).await),
         ["firewall"] => Ok(firewall::page(view).await),
         ["changes"] => Ok(audit_log::page(view).await),
         ["changes", "ledger"] => Ok(limit_history::page(view).await),
@@ -169,7 +169,7 @@ pub(crate) async fn page(view: &View) -> Result<Page, Refused> {
         ["find"] => Ok(search::page(view).await),
         ["device"] => Ok(device::page(view)),
         ["me"] => Ok(my_usage::page(view).await),
-        _ => Err(Refused::not_found("There is no such page.")),
+        _ => Err(ConsoleError::not_found("There is no such page.")),
     }
 }
 
@@ -183,11 +183,11 @@ async fn file(State(console): State<Console>, request: Request) -> Response {
         "usage.xlsx" => (format!("/usage/summary?format=xlsx&{query}"), "usage.xlsx"),
         "focus.csv" => (format!("/usage/summary?format=focus&{query}"), "focus.csv"),
         "ledger.backup" => ("/cluster/backup".to_owned(), "ledger.backup"),
-        _ => return Refused::not_found("There is no such file.").into_response(),
+        _ => return ConsoleError::not_found("There is no such file.").into_response(),
     };
     let mut response = admin.send(Method::GET, &path, Body::empty()).await;
     if !response.status().is_success() {
-        return admin::refused(response).await.into_response();
+        return admin::read_error(response).await.into_response();
     }
     let disposition = HeaderValue::try_from(format!("attachment; filename=\"{name}\""));
     response.headers_mut().insert(CONTENT_DISPOSITION, disposition.expect("names of files are plain"));
@@ -197,7 +197,7 @@ async fn file(State(console): State<Console>, request: Request) -> Response {
 impl Console {
     /// Returns an admin client for the signed-in user, and the user's role.
     fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
-        let opened = self.door.opened(request.headers())?;
+        let opened = self.door.session(request.headers())?;
         let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
         caller.0.insert(opened.session);
         Some((Admin::new(self.routes.clone(), self.known.clone(), opened.bearer, caller), opened.role))

@@ -16,7 +16,7 @@ pub(crate) fn event(
     page: &Page,
     last_seen: &[u8],
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>> + use<>> {
-    let now = page.live(view).into_string();
+    let now = page.render_live(view).into_string();
     let mut hasher = DefaultHasher::new();
     now.hash(&mut hasher);
     let id = format!("{:x}", hasher.finish());

@@ -1,8 +1,8 @@
 //! The price on a model's page, and the forms that set it.
 
-use crate::admin::part;
+use crate::admin::url_segment;
 use crate::formatting::text;
-use crate::layout::{entries, field, form, required};
+use crate::layout::{entries, field, form, required_field};
 use crate::view::View;
 use gateway_config::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 use maud::{Markup, html};
@@ -53,12 +53,12 @@ pub(crate) fn current(prices: &Value, name: &str) -> Markup {
 
 /// Renders the forms that replace a model's price.
 pub(crate) fn forms(view: &View, name: &str) -> Markup {
-    let call = format!("put /prices/{}", part(name));
+    let call = format!("put /prices/{}", url_segment(name));
     html! {
         section { h2 { "Price" } (form(view, &call, &html! {
             div.fields {
-                (required("Dollars per million input tokens", "input_nano_usd_per_1k:per_million", "3"))
-                (required("Dollars per million output tokens", "output_nano_usd_per_1k:per_million", "15"))
+                (required_field("Dollars per million input tokens", "input_nano_usd_per_1k:per_million", "3"))
+                (required_field("Dollars per million output tokens", "output_nano_usd_per_1k:per_million", "15"))
                 (field("Start date, which can be in the past", "from", "now"))
             }
             button { "Save price" }

@@ -1,9 +1,9 @@
 //! The status of one model: its limits in effect, its targets' circuit breakers and its queue times.
 
-use crate::admin::part;
+use crate::admin::url_segment;
 use crate::formatting::{count, plural, text, took};
 use crate::layout::{button, entries, table};
-use crate::overview::waiting;
+use crate::overview::queued_keys;
 use crate::view::View;
 use maud::{Markup, html};
 use serde_json::Value;
@@ -32,11 +32,11 @@ const SOURCED_LIMITS: [SourcedLimit; 5] = [
     ("concurrent", "Concurrent requests", &[("concurrent", "")]),
 ];
 
-pub(crate) async fn part_of_page(view: &View, name: &str, model: &Value) -> Markup {
-    let pool_path = format!("/pools/{}?stale=true", part(name));
-    let calls_path = format!("/usage?latest=true&limit={LAST_CALLS}&model={}", part(name));
+pub(crate) async fn section(view: &View, name: &str, model: &Value) -> Markup {
+    let pool_path = format!("/pools/{}?stale=true", url_segment(name));
+    let calls_path = format!("/usage?latest=true&limit={LAST_CALLS}&model={}", url_segment(name));
     let (pool, circuits, activity, calls) = tokio::join!(
-        view.admin.see(&pool_path),
+        view.admin.fetch(&pool_path),
         view.admin.get("/circuits"),
         view.admin.get("/activity?all_nodes=true"),
         view.admin.get(&calls_path),
@@ -54,8 +54,8 @@ pub(crate) async fn part_of_page(view: &View, name: &str, model: &Value) -> Mark
         (limit_sources(&pool))
         (targets(view, model, &circuits))
         h2 { "Queue time" }
-        p { (waits(&calls)) }
-        (waiting(&activity, Some(name)))
+        p { (queue_time_summary(&calls)) }
+        (queued_keys(&activity, Some(name)))
     }
 }
 
@@ -89,14 +89,14 @@ fn targets(view: &View, model: &Value, circuits: &Value) -> Markup {
                 @if is_ill { span.badge.bad { "Unavailable" } " " } @else if circuit.is_some() { span.badge.good { "Healthy" } " " }
                 span.small { "circuit breaker " (state.replace('_', "-")) }
             },
-            html! { @if is_ill { (button(view, &format!("put /circuits/{}", part(&name)), &[("state", "closed")], "Reset circuit breaker")) } },
+            html! { @if is_ill { (button(view, &format!("put /circuits/{}", url_segment(&name)), &[("state", "closed")], "Reset circuit breaker")) } },
         ]
     };
     let rows: Vec<Vec<Markup>> = entries(model, "targets").map(row).collect();
     table(&["Target", "Status", ""], model, &rows, &html! { "This model has no targets." })
 }
 
-fn waits(calls: &Value) -> String {
+fn queue_time_summary(calls: &Value) -> String {
     let mut waits: Vec<u64> = entries(calls, "usage").filter_map(|call| call["queue_wait_us"].as_u64()).collect();
     waits.sort_unstable();
     match waits.last() {
@@ -118,11 +118,13 @@ mod tests {
     #[test]
     fn waits_are_reported_as_median_and_maximum() {
         let of = |all: &[u64]| {
-            waits(&json!({ "usage": all.iter().map(|us| json!({ "queue_wait_us": us })).collect::<Vec<_>>() }))
+            queue_time_summary(
+                &json!({ "usage": all.iter().map(|us| json!({ "queue_wait_us": us })).collect::<Vec<_>>() }),
+            )
         };
         assert_eq!(of(&[2_500_000, 0, 40_000]), "Last 3 requests: p50 40 ms, max 2.5 s");
         assert_eq!(of(&[0, 0]), "No queueing in the last 2 requests.");
         assert_eq!(of(&[]), "No recent requests.");
-        assert!(waits(&Value::Null).contains("unavailable"));
+        assert!(queue_time_summary(&Value::Null).contains("unavailable"));
     }
 }

@@ -1,8 +1,8 @@
 //! The Models pages: the models with their targets and limits, and a form to add a model.
 
-use crate::admin::{Refused, part};
+use crate::admin::{ConsoleError, url_segment};
 use crate::formatting::{quota_name, text};
-use crate::layout::{Page, button, entries, field, form, required, table};
+use crate::layout::{Page, button, entries, field, form, required_field, table};
 use crate::view::View;
 use maud::{Markup, html};
 use serde_json::Value;
@@ -21,11 +21,11 @@ pub(crate) async fn page(view: &View) -> Page {
                 html! { div { (at) @if !regions[0].is_null() { " " span.quiet { "in " (text(regions)) } } @if state != "closed" { " " strong.bad { "circuit breaker " (state.replace('_', "-")) } } } }
             });
             vec![
-                html! { a href=(format!("/console/models/{}", part(&name))) { (name) } },
+                html! { a href=(format!("/console/models/{}", url_segment(&name))) { (name) } },
                 html! { @for target in targets { (target) } },
                 html! { (text(&model["fallback"])) },
                 html! { @if model["has_price"] == true { "set" } @else { strong.warn { "none" } } },
-                html! { (from(&model["from"])) },
+                html! { (origin_label(&model["from"])) },
             ]
         })
         .collect();
@@ -35,7 +35,7 @@ pub(crate) async fn page(view: &View) -> Page {
     };
     let fields = html! {
         div.fields {
-            (required("Name", "_of", "gpt-5"))
+            (required_field("Name", "_of", "gpt-5"))
             label { "Base URL" input name="set.base_url" type="url" placeholder="https://api.openai.com/v1"; }
             label { "API format" select name="set.dialect" {
                 @for (dialect, name) in [("openai", "OpenAI"), ("anthropic", "Anthropic"), ("gemini", "Gemini"), ("loopback", "Built-in echo (no provider)")] {
@@ -52,7 +52,8 @@ pub(crate) async fn page(view: &View) -> Page {
         button.main { "Test and add" }
         p.quiet { "The gateway sends three test requests first. If the model does not respond, it is not added." }
     };
-    Page::new("Models", live).with(html! { section { h2 { "Add a model" } (form(view, "put /models/*", &fields)) } })
+    Page::new("Models", live)
+        .with_static(html! { section { h2 { "Add a model" } (form(view, "put /models/*", &fields)) } })
 }
 
 /// Renders the fields for a model or target hosted in a cloud, which needs no URL or API key.
@@ -72,7 +73,7 @@ fn cloud(table: &str) -> Markup {
     }
 }
 
-fn from(origin: &Value) -> &'static str {
+fn origin_label(origin: &Value) -> &'static str {
     match origin.as_str() {
         Some("file") => "the configuration file",
         Some("cluster") => "the cluster",
@@ -81,10 +82,10 @@ fn from(origin: &Value) -> &'static str {
     }
 }
 
-pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
-    let path = format!("/models/{}", part(name));
-    let model = view.admin.see(&path).await?;
-    let (now, prices) = tokio::join!(crate::model_status::part_of_page(view, name, &model), view.admin.get("/prices"));
+pub(crate) async fn detail_page(view: &View, name: &str) -> Result<Page, ConsoleError> {
+    let path = format!("/models/{}", url_segment(name));
+    let model = view.admin.fetch(&path).await?;
+    let (now, prices) = tokio::join!(crate::model_status::section(view, name, &model), view.admin.get("/prices"));
     let (replicas, guarantees) = crate::replicas::parts(view, name, &model).await;
     let is_ours = model["from"] != "file";
     let settings = |table: &Value| -> Markup {
@@ -92,7 +93,7 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
         html! { dl { @for (key, value) in all { dt { (quota_name(key)) } dd { (text(value)) } } } }
     };
     let live = html! {
-        p.quiet { "Set in " (from(&model["from"])) "." }
+        p.quiet { "Set in " (origin_label(&model["from"])) "." }
         (now)
         (replicas)
         h2 { "Settings" } (settings(&model["set"]))
@@ -106,7 +107,7 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
     ];
     let still = html! {
         (guarantees)
-        section { h2 { "Limits" } (form(view, &format!("put /pools/{}", part(name)), &html! {
+        section { h2 { "Limits" } (form(view, &format!("put /pools/{}", url_segment(name)), &html! {
             div.fields { @for (name, label) in limits { (field(label, &format!("{name}:count"), "unchanged")) } }
             button { "Save limits" }
         })) }
@@ -120,7 +121,7 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
             @if is_ours { (button(view, &format!("delete {path}"), &[("_then", "/console/models")], "Delete model")) }
         } }
     };
-    Ok(Page::new(name, live).with(still).every(5))
+    Ok(Page::new(name, live).with_static(still).refresh_every(5))
 }
 
 /// Renders the buttons that delete a model's targets, and the form that adds a target.
@@ -133,7 +134,7 @@ fn targets(view: &View, path: &str, model: &Value) -> Markup {
         }
         (form(view, &call, &html! {
             div.fields {
-                (required("New target name", "target.name", "east"))
+                (required_field("New target name", "target.name", "east"))
                 label { "Base URL" input name="target.base_url" type="url" placeholder="https://east.example.com/v1"; }
                 (field("Upstream model name", "target.upstream_model", "same as the name"))
                 label { "Provider API key" input name="target.api_key" type="password" autocomplete="off"; }

@@ -1,20 +1,20 @@
 //! The My usage page: the user's usage and remaining limits, available models and their prices, and the user's own
 //! keys.
 
-use crate::admin::part;
+use crate::admin::url_segment;
 use crate::explanation;
 use crate::formatting::{cost, count, rate_limits, text, time};
 use crate::layout::{Page, button, entries, field, form, table};
 use crate::outcomes;
-use crate::scope_page::levels;
+use crate::scope_page::quota_gauges;
 use crate::view::View;
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 pub(crate) async fn page(view: &View) -> Page {
-    if let Some(asked) = view.asked("why") {
-        return why(view, asked).await;
+    if let Some(asked) = view.param("why") {
+        return explanation_page(view, asked).await;
     }
     let me = view.admin.get("/me").await;
     let makes_keys = me["makes_keys"] == true;
@@ -30,30 +30,30 @@ pub(crate) async fn page(view: &View) -> Page {
             @let rates = rate_limits(|name| limits.iter().find(|limit| limit["limit_of"] == name)?["limit"].as_u64());
             @if !limits.is_empty() { h2 { (title) } }
             @if let Some(rates) = rates { p { "Rate limits: " (rates) } }
-            @if !quotas.is_empty() { (levels(&json!({ "quotas": quotas }))) }
+            @if !quotas.is_empty() { (quota_gauges(&json!({ "quotas": quotas }))) }
         }
-        @if me["admin"] != true { h2 { "Usage this month" } (used(&me["used"])) }
+        @if me["admin"] != true { h2 { "Usage this month" } (usage_summary(&me["used"])) }
         @if makes_keys { h2 { "Your keys" } (own_keys(view, &keys)) }
         h2 { "Available models" } (models(&me))
     };
-    Page::new("My usage", live).with(html! { section { h2 { "Explain a rejected or slow request" } (explanation::search("/console/me", None)) } (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).every(10)
+    Page::new("My usage", live).with_static(html! { section { h2 { "Explain a rejected or slow request" } (explanation::search("/console/me", None)) } (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).refresh_every(10)
 }
 
 /// Explains one of the user's own requests. A team lead can also look up the team's requests by ID.
-async fn why(view: &View, asked: &str) -> Page {
+async fn explanation_page(view: &View, asked: &str) -> Page {
     let path = match asked.contains("req_") {
-        true if view.is_lead() => format!("/why?id={}", part(asked)),
-        true => format!("/me/why?id={}", part(asked)),
-        false => format!("/me/why?at={}", part(asked)),
+        true if view.is_lead() => format!("/why?id={}", url_segment(asked)),
+        true => format!("/me/why?id={}", url_segment(asked)),
+        false => format!("/me/why?at={}", url_segment(asked)),
     };
     let live = match view.admin.call(Method::GET, &path, None).await {
-        Ok(told) => explanation::story(&told),
+        Ok(told) => explanation::render(&told),
         Err(refused) => html! { p.trouble { (refused.message) } },
     };
-    Page::new("Request details", live).below(explanation::search("/console/me", Some(asked))).every(0)
+    Page::new("Request details", live).with_header(explanation::search("/console/me", Some(asked))).refresh_every(0)
 }
 
-fn used(used: &Value) -> Markup {
+fn usage_summary(used: &Value) -> Markup {
     let rows: Vec<Vec<Markup>> = entries(used, "models")
         .map(|one| {
             let cells = vec![

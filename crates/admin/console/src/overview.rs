@@ -1,8 +1,8 @@
 //! The Overview page: active issues and their remedies, queued requests, quotas near their limit and unavailable
 //! targets.
 
-use crate::admin::part;
-use crate::chart::level;
+use crate::admin::url_segment;
+use crate::chart::gauge;
 use crate::formatting::{amount, count, money, quota_title, text, time, took, with_commands};
 use crate::layout::{Page, button, entries, table};
 use crate::view::View;
@@ -21,11 +21,11 @@ pub(crate) async fn page(view: &View) -> Page {
     let live = html! {
         (findings(view, &found))
         (models(&pools, &circuits, &activity, view))
-        @if entries(&activity, "waiting").next().is_some() { h2 { "Queued requests" } (waiting(&activity, None)) }
+        @if entries(&activity, "waiting").next().is_some() { h2 { "Queued requests" } (queued_keys(&activity, None)) }
         h2 { "Budgets and quotas near their limit" }
         (quotas(view, &near))
         h2 { "Running and rejected requests" }
-        (busy(&activity))
+        (busiest_keys(&activity))
         @for node in entries(&activity, "silent_nodes") { p.trouble { "Node " (text(node)) " did not report its requests." } }
     };
     Page::new("Overview", live)
@@ -55,9 +55,9 @@ fn remedy(view: &View, one: &Value) -> Markup {
     let kind = text(&one["kind"]);
     let is_scope = ["key:", "user:", "team:"].iter().any(|kind| about.starts_with(kind));
     html! {
-        @if is_scope { a.button href=(format!("/console/people/{}", part(&about))) { "View limits" } }
+        @if is_scope { a.button href=(format!("/console/people/{}", url_segment(&about))) { "View limits" } }
         @else if kind == "provider_down" && about != "–" {
-            (button(view, &format!("put /circuits/{}", part(&about)), &[("state", "closed")], "Reset circuit breaker"))
+            (button(view, &format!("put /circuits/{}", url_segment(&about)), &[("state", "closed")], "Reset circuit breaker"))
         }
     }
 }
@@ -74,9 +74,9 @@ fn models(pools: &Value, circuits: &Value, activity: &Value, view: &View) -> Mar
         let waiting = entries(activity, "waiting").filter(|one| one["model"] == pool["model"]);
         let waiting: u64 = waiting.filter_map(|one| one["waiting"].as_u64()).sum();
         vec![
-            html! { a href=(format!("/console/models/{}", part(&name))) { (name) } },
-            html! { @if most > 0 { (level(running, 0, most)) span.small { (count(running)) " of " (count(most)) } } @else { (count(running)) } },
-            html! { @if burst > 0 { (level(burst.saturating_sub(tokens), 0, burst)) span.small { (count(tokens)) " left" } } @else { "no limit" } },
+            html! { a href=(format!("/console/models/{}", url_segment(&name))) { (name) } },
+            html! { @if most > 0 { (gauge(running, 0, most)) span.small { (count(running)) " of " (count(most)) } } @else { (count(running)) } },
+            html! { @if burst > 0 { (gauge(burst.saturating_sub(tokens), 0, burst)) span.small { (count(tokens)) " left" } } @else { "no limit" } },
             html! { (count(waiting.max(of("usage", "waiting")))) },
         ]
     }).collect();
@@ -88,7 +88,7 @@ fn models(pools: &Value, circuits: &Value, activity: &Value, view: &View) -> Mar
                 @let target = text(&circuit["target"]);
                 li {
                     strong { (target) } " " (text(&circuit["state"])) ", " (text(&circuit["failures"])) " failures "
-                    (button(view, &format!("put /circuits/{}", part(&target)), &[("state", "closed")], "Reset circuit breaker"))
+                    (button(view, &format!("put /circuits/{}", url_segment(&target)), &[("state", "closed")], "Reset circuit breaker"))
                 }
             } }
         }
@@ -99,12 +99,12 @@ fn models(pools: &Value, circuits: &Value, activity: &Value, view: &View) -> Mar
 }
 
 /// Renders the keys that have queued requests, for all models or for one.
-pub(crate) fn waiting(activity: &Value, model: Option<&str>) -> Markup {
+pub(crate) fn queued_keys(activity: &Value, model: Option<&str>) -> Markup {
     let row = |one: &Value| {
         let id = text(&one["key_id"]);
         let of = |name: &str| one[name].as_u64().unwrap_or(0);
         vec![
-            html! { a href=(format!("/console/people/key:{}", part(&id))) { (one["key"].as_str().unwrap_or(&id)) } },
+            html! { a href=(format!("/console/people/key:{}", url_segment(&id))) { (one["key"].as_str().unwrap_or(&id)) } },
             html! { (text(&one["model"])) },
             html! { (count(of("waiting"))) },
             html! { (took(of("longest_us"))) },
@@ -123,17 +123,17 @@ fn quotas(view: &View, near: &Value) -> Markup {
     let rows: Vec<Vec<Markup>> = entries(near, "scopes").flat_map(|scope| {
         let kind = text(&scope["scope"]).split(':').next().unwrap_or_default().to_owned();
         let name = scope["name"].as_str().map_or_else(|| text(&scope["scope"]), str::to_owned);
-        let address = format!("/console/people/{}", part(&text(&scope["scope"])));
+        let address = format!("/console/people/{}", url_segment(&text(&scope["scope"])));
         entries(scope, "quotas").chain(entries(scope, "model_quotas")).filter_map(move |quota| {
-            let (used, held, most) = taken(quota);
+            let (used, held, most) = quota_amounts(quota);
             let quota_kind = text(&quota["quota"]);
             let is_near = most > 0 && u128::from(used + held) * 100 >= u128::from(most) * 80;
             is_near.then(|| vec![
                 html! { a href=(address) { (name) } " " span.small { (kind) } },
-                html! { (level(used, held, most)) span.small { (amount(&quota_kind, used + held)) " of " (amount(&quota_kind, most)) } },
+                html! { (gauge(used, held, most)) span.small { (amount(&quota_kind, used + held)) " of " (amount(&quota_kind, most)) } },
                 html! { (quota_title(quota)) },
                 time(&quota["resets_at"]),
-                more(view, scope, quota),
+                increase_button(view, scope, quota),
             ])
         })
     }).collect();
@@ -146,9 +146,9 @@ fn quotas(view: &View, near: &Value) -> Markup {
 }
 
 /// Renders a button that raises a budget by a quarter until Monday.
-fn more(view: &View, scope: &Value, quota: &Value) -> Markup {
+fn increase_button(view: &View, scope: &Value, quota: &Value) -> Markup {
     let name = text(&quota["quota"]);
-    let more = taken(quota).2.div_ceil(4);
+    let more = quota_amounts(quota).2.div_ceil(4);
     if !name.contains("nano_usd") || quota["models"].is_array() {
         return html! {};
     }
@@ -163,12 +163,12 @@ fn more(view: &View, scope: &Value, quota: &Value) -> Markup {
 }
 
 /// Returns a quota's used amount, reserved amount and limit.
-pub(crate) fn taken(quota: &Value) -> (u64, u64, u64) {
+pub(crate) fn quota_amounts(quota: &Value) -> (u64, u64, u64) {
     let of = |name: &str| quota[name].as_u64().unwrap_or(0);
     (of("used"), of("pending"), of("limit"))
 }
 
-fn busy(activity: &Value) -> Markup {
+fn busiest_keys(activity: &Value) -> Markup {
     let who = |one: &Value| if one["key"].is_null() { text(&one["client"]) } else { text(&one["key"]) };
     let running = entries(activity, "running")
         .map(|one| vec![html! { (who(one)) }, html! { (text(&one["running"])) " running on " (text(&one["model"])) }]);

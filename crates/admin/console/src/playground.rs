@@ -9,7 +9,7 @@ use maud::html;
 pub(crate) async fn page(view: &View) -> Page {
     let models = view.admin.get("/models").await;
     let names: Vec<String> = entries(&models, "models").map(|model| text(&model["name"])).collect();
-    let asked = view.asked("model");
+    let asked = view.param("model");
     let live = html! {
         form #play data-plain {
             div.fields {
@@ -31,5 +31,5 @@ pub(crate) async fn page(view: &View) -> Page {
             div.row { (field("Name", "name", "my-playground")) input type="hidden" name="expires_in_s:days" value="1"; button { "Create a one-day key" } }
         })) }
     };
-    Page::new("Playground", live).with(key).every(0)
+    Page::new("Playground", live).with_static(key).refresh_every(0)
 }

@@ -17,7 +17,12 @@ const LINES_MAX: usize = 8;
 
 /// Renders the preview of a call that changes a limit. Returns `None` for other calls, if the limit applied to no
 /// recorded request, or if the preview request is rejected.
-pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Map<String, Value>) -> Option<Markup> {
+pub(crate) async fn for_change(
+    admin: &Admin,
+    method: &Method,
+    path: &str,
+    body: &Map<String, Value>,
+) -> Option<Markup> {
     let (list, which) = path.strip_prefix('/')?.split_once('/')?;
     let is_limit = |name: &String| {
         LIMITS.iter().any(|row| row.name == name)
@@ -34,14 +39,14 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
     let asked =
         json!({ "changes": [{ "method": method.as_str(), "path": path, "body": body }], "requests_max": REQUESTS_MAX });
     match admin.call(Method::POST, "/preview", Some(&asked)).await {
-        Ok(preview) => (preview["requests_touched"] != 0).then(|| shown(&preview)),
+        Ok(preview) => (preview["requests_touched"] != 0).then(|| render_preview(&preview)),
         // If the change is invalid, the real call reports the error.
         Err(refused) if refused.status.is_client_error() => None,
         Err(refused) => Some(html! { p.trouble { "The preview is unavailable right now. " (refused.message) } }),
     }
 }
 
-fn shown(preview: &Value) -> Markup {
+fn render_preview(preview: &Value) -> Markup {
     let row = |one: &Value| {
         let both = |field: &str, shown: &dyn Fn(u64) -> String| {
             let [today, changed] = ["today", "changed"].map(|run| shown(one[run][field].as_u64().unwrap_or(0)));
@@ -74,7 +79,7 @@ fn notes(answer: &Value) -> Markup {
 
 /// Renders the Limit recommendations page.
 pub(crate) async fn advice(view: &View) -> Page {
-    const PARTS: [(&str, &str); 5] = [
+    const SECTIONS: [(&str, &str); 5] = [
         ("binds_daily", "Limits reached daily"),
         ("binds_sometimes", "Limits reached occasionally"),
         ("waits_behind", "Queue contention"),
@@ -85,7 +90,7 @@ pub(crate) async fn advice(view: &View) -> Page {
         Err(refused) => html! { p.trouble { (refused.message) } },
         Ok(advice) => html! {
             p { (count(advice["requests"].as_u64().unwrap_or(0))) " requests since " (time(&advice["from"])) ", replayed against the current limits." }
-            @for (list, title) in PARTS { @if entries(&advice, list).next().is_some() {
+            @for (list, title) in SECTIONS { @if entries(&advice, list).next().is_some() {
                 h2 { (title) }
                 ul { @for one in entries(&advice, list) {
                     li { (text(&one["sentence"])) @if let Some(command) = one["command"].as_str() { " " code { (command) } } }
@@ -94,5 +99,5 @@ pub(crate) async fn advice(view: &View) -> Page {
             (notes(&advice))
         },
     };
-    Page::new("Limit recommendations", live).every(0)
+    Page::new("Limit recommendations", live).refresh_every(0)
 }

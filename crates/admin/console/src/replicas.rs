@@ -1,6 +1,6 @@
 //! The sections of a model's page that show its replicas and the capacity reserved for teams.
 
-use crate::admin::part;
+use crate::admin::url_segment;
 use crate::formatting::{count, text, time};
 use crate::layout::{button, entries, field, form, table};
 use crate::view::View;
@@ -12,8 +12,8 @@ pub(crate) async fn parts(view: &View, name: &str, model: &Value) -> (Markup, Ma
     if model["set"]["replicas"].is_null() {
         return (html! {}, html! {});
     }
-    let set = view.admin.get(&format!("/replicas/{}", part(name))).await;
-    let call = format!("put /guarantees/{}", part(name));
+    let set = view.admin.get(&format!("/replicas/{}", url_segment(name))).await;
+    let call = format!("put /guarantees/{}", url_segment(name));
     let replicas: Vec<Vec<Markup>> = entries(&set, "replicas").map(replica).collect();
     let guarantee = |one: &Value| {
         let team = text(&one["team"]);

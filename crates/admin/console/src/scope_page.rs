@@ -1,46 +1,49 @@
 //! The page of a key, user or team: its usage of each limit, and forms to change the limits.
 
-use crate::admin::{Refused, part};
-use crate::chart::level;
-use crate::confirmation::{LISTS, used_lately};
+use crate::admin::{ConsoleError, url_segment};
+use crate::chart::gauge;
+use crate::confirmation::{LISTS, recent_requests};
 use crate::formatting::{amount, quota_name, quota_title, rate_limits, text, time};
 use crate::layout::{Page, button, entries, field, form};
-use crate::overview::taken;
+use crate::overview::quota_amounts;
 use crate::view::View;
 use maud::{Markup, html};
 use serde_json::Value;
 use store::identity::{Dollars, LIMITS, Role};
 
-pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, Refused> {
+pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError> {
     let found = scope.split_once(':').and_then(|(kind, which)| {
         LISTS.iter().find(|list| list.0 == kind).map(|(kind, list, _)| (*kind, *list, which))
     });
-    let (kind, list, which) = found.ok_or_else(|| Refused::not_found("There is no such key, user or team."))?;
-    let one = view.admin.see(&format!("/{list}/{}", part(which))).await?;
+    let (kind, list, which) = found.ok_or_else(|| ConsoleError::not_found("There is no such key, user or team."))?;
+    let one = view.admin.fetch(&format!("/{list}/{}", url_segment(which))).await?;
     let id = text(&one["id"]);
     let address = format!("/{list}/{id}");
     let quotas_path = format!("/quotas/{kind}:{id}");
-    let (quotas, lately, profiles) =
-        tokio::join!(view.admin.get(&quotas_path), used_lately(&view.admin, kind, &id), view.admin.get("/profiles"));
+    let (quotas, lately, profiles) = tokio::join!(
+        view.admin.get(&quotas_path),
+        recent_requests(&view.admin, kind, &id),
+        view.admin.get("/profiles")
+    );
     let is_over = !one["revoked_at"].is_null() || !one["removed_at"].is_null();
     let is_out = !one["suspended_at"].is_null();
     let live = html! {
-        p.quiet { (said_of(kind, &one)) }
+        p.quiet { (scope_summary(kind, &one)) }
         p { (text(&lately.map_or(Value::Null, Value::from))) " requests in the last hour. "
-            @if kind == "key" && view.offers("requests") { a href=(format!("/console/requests?key={id}")) { "View logs" } } }
+            @if kind == "key" && view.offers_page("requests") { a href=(format!("/console/requests?key={id}")) { "View logs" } } }
         @if is_over { p.trouble { "This " (kind) " was permanently " (if kind == "key" { "revoked" } else { "deleted" }) "." } }
         @else if is_out { p.trouble { "This " (kind) " is suspended. All of its requests are rejected." } }
         h2 { "Limits" }
         @if let Some(rates) = rate_limits(|name| one[name].as_u64()) { p { "Rate limits: " (rates) } }
-        (levels(&quotas))
+        (quota_gauges(&quotas))
         @for note in entries(&quotas, "notes") { p.trouble { (text(note)) } }
     };
-    let is_fixed = is_over || view.only_looks() || view.is_lead() && kind == "team";
+    let is_fixed = is_over || view.is_read_only() || view.is_lead() && kind == "team";
     let cache = crate::cache::section(view, kind, &id).await;
     let still = html! { @if !is_fixed {
-        section { h2 { "Change a limit" } (changes(view, &address, &one)) (profile(view, &address, &one, &profiles))
-            @if entries(&quotas, "quotas").any(|quota| text(&quota["quota"]).contains("nano_usd")) { (extra(view, kind, &id)) }
-            (for_models(view, kind, &id))
+        section { h2 { "Change a limit" } (limit_forms(view, &address, &one)) (profile(view, &address, &one, &profiles))
+            @if entries(&quotas, "quotas").any(|quota| text(&quota["quota"]).contains("nano_usd")) { (increase_form(view, kind, &id)) }
+            (model_budget_form(view, kind, &id))
         }
         (settings(view, kind, &address, &one, &profiles))
         (cache)
@@ -56,10 +59,10 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, Refused> {
         } }
     } };
     // Refresh less often, because each refresh aggregates the last hour's usage.
-    Ok(Page::new(&text(&one["name"]), live).with(still).every(10))
+    Ok(Page::new(&text(&one["name"]), live).with_static(still).refresh_every(10))
 }
 
-fn said_of(kind: &str, one: &Value) -> Markup {
+fn scope_summary(kind: &str, one: &Value) -> Markup {
     let owned = ["team", "user", "email"].into_iter().filter(|field| one[*field].is_string());
     html! {
         @match kind { "key" => { "API key " code { (text(&one["prefix"])) "…" } }, "user" => "User", _ => "Team" }
@@ -71,17 +74,17 @@ fn said_of(kind: &str, one: &Value) -> Markup {
 }
 
 /// Renders gauges of the used, reserved and remaining amounts of each quota.
-pub(crate) fn levels(quotas: &Value) -> Markup {
+pub(crate) fn quota_gauges(quotas: &Value) -> Markup {
     let all: Vec<&Value> = entries(quotas, "quotas").chain(entries(quotas, "model_quotas")).collect();
     html! {
         @if quotas.is_null() { p.quiet { "Usage is unavailable right now." } }
         @else if all.is_empty() { p.quiet { "No budgets or quotas are set." } }
         ul.levels { @for quota in all {
             @let name = text(&quota["quota"]);
-            @let (used, held, most) = taken(quota);
+            @let (used, held, most) = quota_amounts(quota);
             li {
                 strong { (quota_title(quota)) }
-                (level(used, held, most))
+                (gauge(used, held, most))
                 span { (amount(&name, used)) " used, " (amount(&name, held)) " reserved by running requests, "
                     (amount(&name, most.saturating_sub(used).saturating_sub(held))) " left of " (amount(&name, most)) }
                 span.small { "resets " (time(&quota["resets_at"])) }
@@ -95,7 +98,7 @@ pub(crate) fn levels(quotas: &Value) -> Markup {
 }
 
 /// Renders a form for each limit that is set, and a form that adds a limit from a list.
-fn changes(view: &View, address: &str, one: &Value) -> Markup {
+fn limit_forms(view: &View, address: &str, one: &Value) -> Markup {
     let set = LIMITS.iter().filter_map(|row| Some((row.name, one[row.name].as_u64().filter(|limit| *limit > 0)?)));
     let call = format!("patch {address}");
     let typed = |name: &str, limit: u64| {
@@ -110,7 +113,7 @@ fn changes(view: &View, address: &str, one: &Value) -> Markup {
             } }))
         }
         (form(view, &call, &html! { div.row {
-            label { "New limit" select name="_name" { @for row in LISTED { option value=(row) { (limit_name(row)) } } } }
+            label { "New limit" select name="_name" { @for row in COMMON_LIMITS { option value=(row) { (limit_name(row)) } } } }
             label { "Value" input name="_value" inputmode="decimal" placeholder="0 for no limit" required; }
             button { "Add limit" }
         } }))
@@ -118,7 +121,7 @@ fn changes(view: &View, address: &str, one: &Value) -> Markup {
 }
 
 /// Renders the form for a temporary budget increase.
-fn extra(view: &View, kind: &str, id: &str) -> Markup {
+fn increase_form(view: &View, kind: &str, id: &str) -> Markup {
     form(
         view,
         &format!("put /quotas/{kind}:{id}/extra"),
@@ -131,7 +134,7 @@ fn extra(view: &View, kind: &str, id: &str) -> Markup {
 }
 
 /// Renders the form that sets a budget for one model or a group of models.
-fn for_models(view: &View, kind: &str, id: &str) -> Markup {
+fn model_budget_form(view: &View, kind: &str, id: &str) -> Markup {
     form(
         view,
         &format!("put /quotas/{kind}:{id}"),
@@ -201,7 +204,7 @@ fn profile(view: &View, address: &str, one: &Value, profiles: &Value) -> Markup 
 }
 
 /// The most commonly used limits. The CLI supports all limits.
-const LISTED: [&str; 10] = [
+const COMMON_LIMITS: [&str; 10] = [
     "tokens_per_day",
     "budget_nano_usd",
     "budget_day_nano_usd",
@@ -231,6 +234,6 @@ mod tests {
 
     #[test]
     fn every_listed_limit_is_known() {
-        assert!(LISTED.iter().all(|name| LIMITS.iter().any(|row| row.name == *name)));
+        assert!(COMMON_LIMITS.iter().all(|name| LIMITS.iter().any(|row| row.name == *name)));
     }
 }

@@ -6,15 +6,15 @@
 //! Source: OpenID Connect Core 1.0, 3.1, and RFC 7636 (PKCE). The state of a sign-in is stored in an encrypted cookie,
 //! so that any node can complete it.
 
-use crate::admin::part;
-use crate::cookie_auth::{self, own_page, random};
+use crate::admin::url_segment;
+use crate::cookie_auth::{self, random, safe_redirect};
 use crate::{Caller, Console};
 use axum::extract::{Extension, Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use gateway_config::seen_address;
+use gateway_config::request_base_url;
 use http::header::{COOKIE, SET_COOKIE};
 use http::{HeaderMap, Method};
 use serde::{Deserialize, Serialize};
@@ -23,11 +23,11 @@ use sha2::{Digest, Sha256};
 
 const COOKIE_NAME: &str = "tokligence_sign_in";
 /// The time that a user has to complete a sign-in, in seconds.
-const WITHIN_S: u64 = 900;
+const TIMEOUT_S: u64 = 900;
 
 /// The state of a sign-in in progress.
 #[derive(Debug, Serialize, Deserialize)]
-struct Begun {
+struct PendingSignIn {
     issuer: String,
     state: String,
     nonce: String,
@@ -38,7 +38,7 @@ struct Begun {
 }
 
 /// Redirects the browser to the issuer.
-pub(crate) async fn begin(State(console): State<Console>, Path(issuer): Path<String>, request: Request) -> Response {
+pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<String>, request: Request) -> Response {
     let known = console.issuers().await;
     let answers = |known: &&Value| known["name"] == *issuer && known["authorization_endpoint"].is_string();
     let Some(found) = known.iter().find(answers) else {
@@ -47,20 +47,20 @@ pub(crate) async fn begin(State(console): State<Console>, Path(issuer): Path<Str
     };
     let text = |name: &str| found[name].as_str().unwrap_or_default();
     let address = match text("address") {
-        "" => seen_address(request.headers(), request.uri().authority().map(http::uri::Authority::as_str)),
+        "" => request_base_url(request.headers(), request.uri().authority().map(http::uri::Authority::as_str)),
         address => address.to_owned(),
     };
     let query = request.uri().query().unwrap_or_default();
     let to =
         query.strip_prefix("to=").map(|to| percent_encoding::percent_decode_str(to).decode_utf8_lossy().into_owned());
-    let begun = Begun {
+    let begun = PendingSignIn {
         issuer,
         state: random(),
         nonce: random(),
         verifier: random(),
         redirect_uri: format!("{address}/console/signed-in"),
-        to: own_page(to.as_deref().unwrap_or("/console")).to_owned(),
-        until_s: wall_us() / 1_000_000 + WITHIN_S,
+        to: safe_redirect(to.as_deref().unwrap_or("/console")).to_owned(),
+        until_s: wall_us() / 1_000_000 + TIMEOUT_S,
     };
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&begun.verifier));
     let asked = [
@@ -73,25 +73,25 @@ pub(crate) async fn begin(State(console): State<Console>, Path(issuer): Path<Str
         ("code_challenge", &challenge),
         ("code_challenge_method", "S256"),
     ];
-    let asked: Vec<String> = asked.into_iter().map(|(name, value)| format!("{name}={}", part(value))).collect();
+    let asked: Vec<String> = asked.into_iter().map(|(name, value)| format!("{name}={}", url_segment(value))).collect();
     let endpoint = text("authorization_endpoint");
     let sign = if endpoint.contains('?') { '&' } else { '?' };
-    let sealed = console.door.seal(&json!(begun).to_string());
+    let sealed = console.door.encrypt(&json!(begun).to_string());
     let secure = if address.starts_with("https:") { "; Secure" } else { "" };
     // Use `SameSite=Lax`, because the browser returns from another site.
-    let cookie = format!("{COOKIE_NAME}={sealed}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={WITHIN_S}{secure}");
+    let cookie = format!("{COOKIE_NAME}={sealed}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={TIMEOUT_S}{secure}");
     ([(SET_COOKIE, cookie)], Redirect::to(&format!("{endpoint}{sign}{}", asked.join("&")))).into_response()
 }
 
 /// Completes a sign-in when the browser returns with a code or an error.
-pub(crate) async fn end(
+pub(crate) async fn callback(
     State(console): State<Console>,
     Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {
     let query = request.uri().query().unwrap_or_default();
     let parameter = |name: &str| base::query::get(query, name).map(String::from);
-    let begun = of_cookie(&console, request.headers()).filter(|begun| begun.until_s > wall_us() / 1_000_000);
+    let begun = read_cookie(&console, request.headers()).filter(|begun| begun.until_s > wall_us() / 1_000_000);
     let begun = begun.filter(|begun| parameter("state").as_deref() == Some(&begun.state));
     let Some(begun) = begun else {
         return cookie_auth::page(
@@ -116,16 +116,16 @@ pub(crate) async fn end(
             let role = answer["role"].as_str();
             // A member of several teams first sees which team pays, and can change it there.
             let to = if begun.to == "/console" && answer["teams"].get(1).is_some() { "/console/me" } else { &begun.to };
-            console.door.let_in(key, role, begun.redirect_uri.starts_with("https:"), to)
+            console.door.start_session(key, role, begun.redirect_uri.starts_with("https:"), to)
         }
         Err(refused) => cookie_auth::page(&console, &request, Some(&refused.message)).await,
     }
 }
 
-fn of_cookie(console: &Console, headers: &HeaderMap) -> Option<Begun> {
+fn read_cookie(console: &Console, headers: &HeaderMap) -> Option<PendingSignIn> {
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(';'));
     let mut ours = cookies.filter_map(|one| one.trim().split_once('=')).filter(|(name, _)| *name == COOKIE_NAME);
-    ours.find_map(|(_, sealed)| serde_json::from_str(&console.door.unseal(sealed)?).ok())
+    ours.find_map(|(_, sealed)| serde_json::from_str(&console.door.decrypt(sealed)?).ok())
 }
 
 impl Console {
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn the_browser_returns_to_its_original_page() {
         let of = |sent: &[(&'static str, &'static str)]| {
-            seen_address(
+            request_base_url(
                 &sent.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect(),
                 None,
             )

@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The dimensions that usage can be grouped by, with their labels.
-const BY: [(&str, &str); 8] = [
+const GROUPINGS: [(&str, &str); 8] = [
     ("month", "Months"),
     ("day", "Days"),
     ("team", "Teams"),
@@ -27,7 +27,7 @@ const BY: [(&str, &str); 8] = [
 ];
 
 /// The dimensions that the page can be filtered by, each with the grouping that it drills down to.
-const NARROWED: [(&str, &str); 6] =
+const DRILL_DOWNS: [(&str, &str); 6] =
     [("team", "key"), ("user", "key"), ("key", "model"), ("model", "team"), ("provider", "model"), ("tag", "team")];
 
 /// The maximum number of rows on the page. Downloads contain all rows.
@@ -36,7 +36,7 @@ const ROWS_MAX: usize = 400;
 const COLUMNS_MIN: usize = 12;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let by = view.asked("by").filter(|by| BY.iter().any(|known| known.0 == *by)).unwrap_or("month");
+    let by = view.param("by").filter(|by| GROUPINGS.iter().any(|known| known.0 == *by)).unwrap_or("month");
     let query = view.query_with(&[("by", by)]);
     let is_time = matches!(by, "month" | "day");
     let top = if is_time { String::new() } else { (ROWS_MAX + 1).to_string() };
@@ -65,7 +65,7 @@ pub(crate) async fn page(view: &View) -> Page {
         .take(ROWS_MAX)
         .map(|one| {
             let name = name(one);
-            let address = opened(view, by, one);
+            let address = drill_down_url(view, by, one);
             let cells = vec![
                 html! { @if let Some(address) = &address { a href=(address) { (name) } } @else { (name) } },
                 html! { a href=[&address] tabindex="-1" aria-hidden="true" { (bar(size(one), longest)) } },
@@ -77,28 +77,30 @@ pub(crate) async fn page(view: &View) -> Page {
         })
         .collect();
     let live = html! {
-        div.tabs role="group" aria-label="Group by" { @for (other, title) in BY {
+        div.tabs role="group" aria-label="Group by" { @for (other, title) in GROUPINGS {
             a href=(tab(view, other)) aria-current=[(other == by).then_some("true")] { (title) }
         } }
-        @for (narrowed, _) in NARROWED { @if let Some(to) = view.asked(narrowed) {
-            p { "Filtered by " (narrowed) " " strong { (to) } ". " a href=(view.with(&[(narrowed, "")])) { "Clear filter" } }
+        @for (narrowed, _) in DRILL_DOWNS { @if let Some(to) = view.param(narrowed) {
+            p { "Filtered by " (narrowed) " " strong { (to) } ". " a href=(view.url_with(&[(narrowed, "")])) { "Clear filter" } }
         } }
         form.row method="get" action="/console/money" data-plain {
             input type="hidden" name="by" value=(by);
-            @for (narrowed, _) in NARROWED { @if let Some(to) = view.asked(narrowed) { input type="hidden" name=(narrowed) value=(to); } }
-            label { "From" input type="date" name="from" value=(view.asked("from").unwrap_or_default()); }
-            label { "To" input type="date" name="to" value=(view.asked("to").unwrap_or_default()); }
+            @for (narrowed, _) in DRILL_DOWNS { @if let Some(to) = view.param(narrowed) { input type="hidden" name=(narrowed) value=(to); } }
+            label { "From" input type="date" name="from" value=(view.param("from").unwrap_or_default()); }
+            label { "To" input type="date" name="to" value=(view.param("to").unwrap_or_default()); }
             button { "Show" }
             @for (file, name) in [("usage.xlsx", "Excel"), ("usage.csv", "CSV"), ("focus.csv", "FOCUS")] {
                 a.button href=(format!("/console/files/{file}{query}")) download { (name) }
             }
         }
         @if !whole.is_null() { p.verdict { (cost(costs)) span.small { " for " (plural(total(|one| one["calls"].as_u64().unwrap_or(0)), "request")) } } }
-        (columns(&over_time(view, by, &all, costs != 0)))
+        (columns(&time_series(view, by, &all, costs != 0)))
         (table(&outcomes::head(&["", "", "Cost", "Tokens", "Requests"]), &found, &rows, &html! { "No requests in this period." }))
         @if has_more { p.quiet { "Showing the first " (ROWS_MAX) " rows. Downloads contain all rows." } }
     };
-    Page::new("Usage and spend", live).with(html! { @if !books.is_null() { (corrections(view, &books)) } }).every(0)
+    Page::new("Usage and spend", live)
+        .with_static(html! { @if !books.is_null() { (corrections(view, &books)) } })
+        .refresh_every(0)
 }
 
 /// Renders the corrections caused by backdated prices, and the closed months.
@@ -126,13 +128,13 @@ fn corrections(view: &View, books: &Value) -> Markup {
 /// Returns the URL of the page with another grouping. Daily totals are not precomputed for one team or model, so such
 /// views default to the last three months.
 fn tab(view: &View, by: &str) -> String {
-    const LATELY_US: u64 = 92 * 86_400_000_000;
-    let is_narrowed = NARROWED.iter().any(|(narrowed, _)| view.asked(narrowed).is_some());
-    if by != "day" || !is_narrowed || view.asked("from").or(view.asked("to")).is_some() {
-        return view.with(&[("by", by)]);
+    const RECENT_WINDOW_US: u64 = 92 * 86_400_000_000;
+    let is_narrowed = DRILL_DOWNS.iter().any(|(narrowed, _)| view.param(narrowed).is_some());
+    if by != "day" || !is_narrowed || view.param("from").or(view.param("to")).is_some() {
+        return view.url_with(&[("by", by)]);
     }
-    let from = view.calendar.date(wall_us().saturating_sub(LATELY_US)).to_string();
-    view.with(&[("by", by), ("from", &from)])
+    let from = view.calendar.date(wall_us().saturating_sub(RECENT_WINDOW_US)).to_string();
+    view.url_with(&[("by", by), ("from", &from)])
 }
 
 fn name(one: &Value) -> &str {
@@ -150,18 +152,18 @@ fn period(by: &str, one: &Value) -> Option<(Date, Span)> {
 }
 
 /// Returns the URL that a total drills down to.
-fn opened(view: &View, by: &str, one: &Value) -> Option<String> {
+fn drill_down_url(view: &View, by: &str, one: &Value) -> Option<String> {
     if let Some((from, long)) = period(by, one) {
         let next = if by == "month" { "day" } else { "team" };
         let to = from.checked_add(long).ok()?;
-        return Some(view.with(&[("by", next), ("from", &from.to_string()), ("to", &to.to_string())]));
+        return Some(view.url_with(&[("by", next), ("from", &from.to_string()), ("to", &to.to_string())]));
     }
-    let (_, next) = NARROWED.iter().find(|(narrowed, _)| *narrowed == by)?;
-    one["of"].as_str().filter(|of| !of.is_empty()).map(|_| view.with(&[("by", next), (by, name(one))]))
+    let (_, next) = DRILL_DOWNS.iter().find(|(narrowed, _)| *narrowed == by)?;
+    one["of"].as_str().filter(|of| !of.is_empty()).map(|_| view.url_with(&[("by", next), (by, name(one))]))
 }
 
 /// Returns a column for each month or day up to the last one with requests, including periods without requests.
-fn over_time(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Column> {
+fn time_series(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Column> {
     let known: BTreeMap<Date, &Value> = all.iter().filter_map(|one| Some((period(by, one)?.0, *one))).collect();
     let (Some((first, _)), Some((last, long))) = (known.first_key_value(), all.first().and_then(|one| period(by, one)))
     else {
@@ -169,7 +171,7 @@ fn over_time(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Colum
     };
     // There is no data from before the requested period.
     let is_asked =
-        |day: &Date| view.asked("from").is_none_or(|from| from.parse::<Date>().is_ok_and(|from| *day >= from));
+        |day: &Date| view.param("from").is_none_or(|from| from.parse::<Date>().is_ok_and(|from| *day >= from));
     let days = last.series(-long).enumerate();
     let days = days.take_while(|(place, day)| day >= first || *place < COLUMNS_MIN && is_asked(day));
     let column = |(_, day): (usize, Date)| {
@@ -179,7 +181,7 @@ fn over_time(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Colum
             name: day.strftime(if by == "month" { "%Y-%m" } else { "%Y-%m-%d" }).to_string(),
             size,
             said: if is_money { money(size) } else { format!("{} tokens", count(size)) },
-            address: opened(view, by, one).unwrap_or_default(),
+            address: drill_down_url(view, by, one).unwrap_or_default(),
         }
     };
     let mut columns: Vec<Column> = days.take(ROWS_MAX).map(column).collect();

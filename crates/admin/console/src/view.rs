@@ -1,6 +1,6 @@
 //! The context of a page request: the signed-in user and the URL.
 
-use crate::admin::{Admin, part};
+use crate::admin::{Admin, url_segment};
 use gateway_config::calendar::Calendar;
 use http::Uri;
 use percent_encoding::percent_decode_str;
@@ -32,7 +32,7 @@ const MENU: [(&str, &str); 9] = [
 ];
 
 impl View {
-    pub(crate) fn of(admin: Admin, role: Option<String>, uri: &Uri, calendar: Calendar) -> Self {
+    pub(crate) fn new(admin: Admin, role: Option<String>, uri: &Uri, calendar: Calendar) -> Self {
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let path = uri.path().trim_start_matches("/console");
         let parts = path.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
@@ -43,11 +43,11 @@ impl View {
 
     /// Returns the menu entries that the user can use.
     pub(crate) fn menu(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        MENU.into_iter().filter(|(path, _)| self.offers(path))
+        MENU.into_iter().filter(|(path, _)| self.offers_page(path))
     }
 
     /// Returns whether a page is useful to the user. The admin routes decide which data the page may show.
-    pub(crate) fn offers(&self, path: &str) -> bool {
+    pub(crate) fn offers_page(&self, path: &str) -> bool {
         match self.role.as_deref() {
             None => path != "me",
             Some("root_admin" | "gateway_admin") => true,
@@ -59,13 +59,13 @@ impl View {
     }
 
     /// Returns whether the user has a read-only role, which can change only its own data.
-    pub(crate) fn only_looks(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         matches!(self.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
     }
 
     /// Returns whether the user should be offered the form for `call`.
-    pub(crate) fn may_call(&self, call: &str) -> bool {
-        !self.only_looks()
+    pub(crate) fn can_call(&self, call: &str) -> bool {
+        !self.is_read_only()
             || call.contains(" /me/")
             || self.role.as_deref() == Some("finance") && call == "put /usage/closed"
     }
@@ -81,18 +81,18 @@ impl View {
     }
 
     /// Returns the value of a query parameter, unless it is missing or empty.
-    pub(crate) fn asked(&self, name: &str) -> Option<&str> {
+    pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str)
     }
 
     /// Returns the URL of this page.
     pub(crate) fn address(&self) -> String {
-        self.with(&[])
+        self.url_with(&[])
     }
 
     /// Returns the URL of this page with changed query parameters. Empty parameters are omitted.
-    pub(crate) fn with(&self, changes: &[(&str, &str)]) -> String {
-        let path: String = self.parts.iter().map(|one| format!("/{}", part(one))).collect();
+    pub(crate) fn url_with(&self, changes: &[(&str, &str)]) -> String {
+        let path: String = self.parts.iter().map(|one| format!("/{}", url_segment(one))).collect();
         format!("/console{path}{}", self.query_with(changes))
     }
 
@@ -101,7 +101,8 @@ impl View {
         let mut query = self.query.clone();
         query.extend(changes.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         let pairs = query.iter().filter(|(_, value)| !value.is_empty());
-        let pairs: Vec<_> = pairs.map(|(name, value)| format!("{}={}", part(name), part(value))).collect();
+        let pairs: Vec<_> =
+            pairs.map(|(name, value)| format!("{}={}", url_segment(name), url_segment(value))).collect();
         if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
     }
 }

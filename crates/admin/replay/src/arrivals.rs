@@ -2,12 +2,12 @@
 
 use crate::rounds::Rounds;
 use crate::tally::Tally;
-use crate::usage_estimate::{Asked, ByPrompt, Leeway, Usual};
+use crate::usage_estimate::{ErrorMargin, PromptSizeStats, RequestFeatures, UsageStats};
 use ledger::model::{Dimension, Priority, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-use store::usage::decisions::{End, Entry, Head, SLOT_US, Size, Slot, Waited, Who};
+use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, RequestSize, SLOT_US, Slot, WaitCause};
 
 /// The number of calls from which a stream's own statistics are used instead of the statistics of the whole model.
 const CALLS_MIN: f64 = 10.0;
@@ -16,7 +16,7 @@ const CALLS_MIN: f64 = 10.0;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stream {
     /// The caller that sent the requests.
-    pub who: Who,
+    pub who: CallerIds,
     /// The model name that the client requested.
     pub model: Arc<str>,
     /// The label of the model's pool.
@@ -39,13 +39,13 @@ pub struct Arrival {
     /// The maximum time that the request can wait.
     pub wait_us_max: u64,
     /// The capacity that the request needs.
-    pub size: Size,
+    pub size: RequestSize,
     /// The usage that is charged if the request is served.
     pub used: Spend,
     /// The duration of the request if it is served.
     pub took_us: u64,
     /// The uncertainty of `used` and `took_us`, if they are estimates because the request was never served.
-    pub leeway: Option<Leeway>,
+    pub leeway: Option<ErrorMargin>,
     /// Whether the request is within the analyzed period. Earlier requests only fill the pools' queues.
     pub is_inside: bool,
     /// Whether this is the first attempt of its request. Retries and batch lines use capacity and budget, but are not
@@ -64,7 +64,7 @@ pub struct Batch {
 
 /// The actual outcomes of the replayed requests.
 #[derive(Clone, Debug, Default)]
-pub struct Recorded {
+pub struct RecordedOutcomes {
     /// All streams, in index order.
     pub streams: Vec<Stream>,
     /// The outcomes for each stream.
@@ -85,12 +85,12 @@ pub struct Recorded {
 pub struct Arrivals {
     /// The analyzed period.
     inside: Range<u64>,
-    recorded: Recorded,
+    recorded: RecordedOutcomes,
     places: HashMap<Stream, usize>,
     /// For each stream, its usage statistics and the index of its pool's statistics.
-    usual: Vec<(Usual, usize)>,
+    usual: Vec<(UsageStats, usize)>,
     pools: HashMap<Arc<str>, usize>,
-    usual_of_pools: Vec<(Usual, ByPrompt)>,
+    usual_of_pools: Vec<(UsageStats, PromptSizeStats)>,
     rounds: Rounds,
     /// The attempts that arrive after the slots that have been read so far.
     later: Vec<Arrival>,
@@ -101,7 +101,7 @@ impl Arrivals {
     pub fn new(inside: Range<u64>) -> Self {
         Self {
             inside,
-            recorded: Recorded::default(),
+            recorded: RecordedOutcomes::default(),
             places: HashMap::new(),
             usual: Vec::new(),
             pools: HashMap::new(),
@@ -121,29 +121,29 @@ impl Arrivals {
         let mut arrivals = std::mem::take(&mut self.later);
         slots.iter().for_each(|slot| self.read(slot, &mut arrivals));
         arrivals.sort_by_cached_key(|arrival| arrival.at_us);
-        let end_us = slots.last().map_or(u64::MAX, |slot| slot.begins_us() + SLOT_US);
+        let end_us = slots.last().map_or(u64::MAX, |slot| slot.start_us() + SLOT_US);
         self.later = arrivals.split_off(arrivals.partition_point(|arrival| arrival.at_us < end_us));
-        Batch { arrivals, round_us: self.rounds.usual_us() }
+        Batch { arrivals, round_us: self.rounds.estimate_us() }
     }
 
     /// Consumes the reader and returns the actual outcomes.
-    pub fn end(self) -> Recorded {
+    pub fn finish(self) -> RecordedOutcomes {
         self.recorded
     }
 
     fn read(&mut self, slot: &Slot, arrivals: &mut Vec<Arrival>) {
         let streams: Vec<Option<usize>> = slot.heads.iter().map(|head| self.stream(head)).collect();
         for entry in &slot.entries {
-            if let (Some(stream), Some(size), End::Called(called)) =
+            if let (Some(stream), Some(size), AttemptEnd::Called(called)) =
                 (streams[entry.head], &entry.facts.size, &entry.facts.end)
             {
                 let (usual, pool) = &mut self.usual[stream];
                 let (of_pool, by_prompt) = &mut self.usual_of_pools[*pool];
                 let price = slot.heads[entry.head].terms.price;
-                let asked = Asked { size: *size, price, share: by_prompt.share(size) };
-                usual.note(&asked, called);
-                of_pool.note(&asked, called);
-                by_prompt.note(size, usual.length(), called);
+                let asked = RequestFeatures { size: *size, price, share: by_prompt.share(size) };
+                usual.record(&asked, called);
+                of_pool.record(&asked, called);
+                by_prompt.record(size, usual.relative_length(), called);
             }
         }
         let end_us = self.inside.end;
@@ -153,12 +153,12 @@ impl Arrivals {
                 let head = &slot.heads[entry.head];
                 // A batch line retries until it is served. Its upstream request uses capacity and budget, but does not
                 // count as a client request.
-                let is_line = head.terms.priority == Priority::GAPS.0;
+                let is_line = head.terms.priority == Priority::BATCH.0;
                 is_first &= !is_line;
                 match (streams[entry.head], entry.facts.size) {
-                    _ if is_line && !matches!(entry.facts.end, End::Called(_)) => {}
-                    (Some(stream), Some(size)) if entry.facts.end != End::Unreached => {
-                        self.ask((head, entry), (stream, size), is_first, arrivals);
+                    _ if is_line && !matches!(entry.facts.end, AttemptEnd::Called(_)) => {}
+                    (Some(stream), Some(size)) if entry.facts.end != AttemptEnd::Unreached => {
+                        self.push_arrivals((head, entry), (stream, size), is_first, arrivals);
                         is_first = false;
                     }
                     _ if is_first && head.refusal.is_some() && self.inside.contains(&entry.at_us) => {
@@ -174,7 +174,7 @@ impl Arrivals {
     /// cannot be replayed.
     fn stream(&mut self, head: &Head) -> Option<usize> {
         let limit = head.limit.as_deref();
-        let is_replayed = limit.is_some_and(|limit| limit.scope().is_none_or(|of| head.who.owner_of(of).is_some()));
+        let is_replayed = limit.is_some_and(|limit| limit.scope().is_none_or(|of| head.who.limit_owner(of).is_some()));
         if head.who.key.is_none() || head.refusal.is_some() && !is_replayed {
             return None;
         }
@@ -186,28 +186,28 @@ impl Arrivals {
         let next_pool = self.pools.len();
         let pool = *self.pools.entry(stream.pool.clone()).or_insert(next_pool);
         self.usual_of_pools.resize_with(self.pools.len(), Default::default);
-        self.usual.push((Usual::default(), pool));
+        self.usual.push((UsageStats::default(), pool));
         self.recorded.tallies.push(Tally::default());
         self.recorded.streams.push(stream.clone());
         self.places.insert(stream, place);
         Some(place)
     }
 
-    fn ask(
+    fn push_arrivals(
         &mut self,
         (head, entry): (&Head, &Entry),
-        (stream, size): (usize, Size),
+        (stream, size): (usize, RequestSize),
         is_first: bool,
         arrivals: &mut Vec<Arrival>,
     ) {
         let facts = &entry.facts;
         let terms = &head.terms;
         let is_inside = self.inside.contains(&entry.at_us);
-        if facts.wait.for_what == Waited::Leader {
+        if facts.wait.for_what == WaitCause::Leader {
             self.rounds.waits_us.push(facts.wait.us);
         }
         let (own, pool) = &self.usual[stream];
-        if let End::Called(called) = facts.end {
+        if let AttemptEnd::Called(called) = facts.end {
             let went_us = entry.at_us.saturating_add(facts.wait.us);
             self.rounds.ends.push((*pool, went_us.saturating_add(called.took_us)));
             if head.limit.as_ref().is_some_and(|limit| limit.dimension() == Dimension::Concurrent) {
@@ -215,13 +215,13 @@ impl Arrivals {
             }
         }
         let (of_pool, by_prompt) = &self.usual_of_pools[*pool];
-        let usual = if own.knows(CALLS_MIN) { own } else { of_pool };
+        let usual = if own.has_samples(CALLS_MIN) { own } else { of_pool };
         let ((used, took_us), leeway) = match facts.end {
-            End::Called(called) => ((called.charged.into(), called.took_us), None),
+            AttemptEnd::Called(called) => ((called.charged.into(), called.took_us), None),
             _ => {
-                let share = by_prompt.share(&size) * usual.without_chance(of_pool);
-                let asked = Asked { size, price: terms.price, share };
-                (usual.guess(&asked), Some(usual.leeway(&asked)))
+                let share = by_prompt.share(&size) * usual.shrinkage_factor(of_pool);
+                let asked = RequestFeatures { size, price: terms.price, share };
+                (usual.estimate(&asked), Some(usual.error_margin(&asked)))
             }
         };
         let arrival = Arrival {
@@ -231,7 +231,11 @@ impl Arrivals {
             chosen_priority: terms.chose_priority.then_some(terms.priority),
             priority: terms.priority,
             // Assume that a client that disconnected would give up after the same wait again.
-            wait_us_max: if facts.end == End::Left { facts.wait.us } else { terms.wait_ms_max.saturating_mul(1_000) },
+            wait_us_max: if facts.end == AttemptEnd::Left {
+                facts.wait.us
+            } else {
+                terms.wait_ms_max.saturating_mul(1_000)
+            },
             size,
             used,
             took_us,
@@ -240,7 +244,7 @@ impl Arrivals {
             is_first,
         };
         arrivals.push(arrival);
-        if let End::Refused(flood) = facts.end {
+        if let AttemptEnd::Refused(flood) = facts.end {
             let spread = |nth: u64| Arrival { at_us: entry.at_us + flood.more_within_us * nth / flood.more, ..arrival };
             arrivals.extend((1..=flood.more).map(spread));
         }
@@ -251,13 +255,13 @@ impl Arrivals {
         let count = if is_first { facts.count() } else { 0 };
         recorded.unpriced += if terms.price.is_none() { count } else { 0 };
         let tally = &mut recorded.tallies[stream];
-        if matches!(facts.end, End::Called(_)) {
-            (0..count).for_each(|_| tally.serve(facts.queued_us()));
+        if matches!(facts.end, AttemptEnd::Called(_)) {
+            (0..count).for_each(|_| tally.count_served(facts.queued_us()));
             tally.charge(used);
         } else {
-            (0..count).for_each(|_| tally.refuse());
+            (0..count).for_each(|_| tally.count_rejected());
             recorded.guessed += count;
-            recorded.guessed_blindly += if usual.knows(1.0) { 0 } else { count };
+            recorded.guessed_blindly += if usual.has_samples(1.0) { 0 } else { count };
         }
     }
 }

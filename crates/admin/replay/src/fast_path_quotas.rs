@@ -3,14 +3,14 @@
 //! Such quotas reject nothing, but account for half of the ledger's work per request. A tenant is permanently handed
 //! over to the ledger once half of any of its quotas is used or reserved.
 
-use crate::stream_limits::UsedBefore;
+use crate::stream_limits::PriorUsage;
 use ledger::entry::Op;
 use ledger::model::{QuotaKind, QuotaWindow, Scope, Spend, TenantLimits, Windows};
 use std::collections::BTreeMap;
 
 /// The usage of the tenants whose only limits are quotas.
 #[derive(Debug, Default)]
-pub(crate) struct FarQuotas {
+pub(crate) struct FastPathQuotas {
     tenants: Vec<Tenant>,
     places: BTreeMap<Scope, usize>,
     /// The number of tenants that have been handed over to the ledger.
@@ -36,7 +36,7 @@ struct Quota {
     held: u64,
 }
 
-impl FarQuotas {
+impl FastPathQuotas {
     /// Adds a tenant, unless it has limits other than quotas or has a quota with a sliding window.
     pub(crate) fn add(&mut self, limits: &TenantLimits) {
         let has_others = limits.concurrent.is_some() || limits.rates().iter().any(Option::is_some);
@@ -51,28 +51,28 @@ impl FarQuotas {
         self.tenants.push(Tenant { limits: *limits, quotas, is_far: true });
     }
 
-    pub(crate) fn note_before(&mut self, before: &UsedBefore) {
-        let Some(place) = self.place(before.limits.scope) else { return };
+    pub(crate) fn add_prior_usage(&mut self, before: &PriorUsage) {
+        let Some(place) = self.tenant_index(before.limits.scope) else { return };
         for quota in self.tenants[place].quotas.iter_mut().filter(|quota| quota.kind == before.kind) {
             (quota.window, quota.before) = (before.window, before.used);
         }
     }
 
     /// Returns the index of a tenant that is tracked here instead of in the ledger.
-    pub(crate) fn place(&self, scope: Scope) -> Option<usize> {
+    pub(crate) fn tenant_index(&self, scope: Scope) -> Option<usize> {
         self.places.get(&scope).copied().filter(|place| self.tenants[*place].is_far)
     }
 
     /// Hands over the tenants in `places` for which a request of size `worst` would exceed half of a quota. Returns the
     /// operations to apply to the ledger.
-    pub(crate) fn hand_over_near(&mut self, places: &[usize], worst: Spend, windows: Windows) -> Vec<Op> {
+    pub(crate) fn hand_over_to_ledger(&mut self, places: &[usize], worst: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &place in places {
             let tenant = &mut self.tenants[place];
-            tenant.roll(windows);
+            tenant.roll_windows(windows);
             let taken =
                 |quota: &Quota| [quota.before, quota.since, quota.held].into_iter().fold(0, u64::saturating_add);
-            if tenant.quotas.iter().any(|quota| taken(quota).saturating_add(quota.kind.of(worst)) > quota.half) {
+            if tenant.quotas.iter().any(|quota| taken(quota).saturating_add(quota.kind.units(worst)) > quota.half) {
                 (tenant.is_far, self.handed_over) = (false, self.handed_over + 1);
                 ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.since)));
             }
@@ -82,9 +82,12 @@ impl FarQuotas {
 
     /// Reserves or releases `worst` in the quotas of the tenants in `places`, depending on whether `work` adds or
     /// subtracts.
-    pub(crate) fn hold(&mut self, places: &[usize], worst: Spend, work: fn(u64, u64) -> u64) {
+    pub(crate) fn adjust_reserved(&mut self, places: &[usize], worst: Spend, work: fn(u64, u64) -> u64) {
         for &place in places {
-            self.tenants[place].quotas.iter_mut().for_each(|quota| quota.held = work(quota.held, quota.kind.of(worst)));
+            self.tenants[place]
+                .quotas
+                .iter_mut()
+                .for_each(|quota| quota.held = work(quota.held, quota.kind.units(worst)));
         }
     }
 
@@ -95,13 +98,13 @@ impl FarQuotas {
         for &place in places {
             let tenant = &mut self.tenants[place];
             if tenant.is_far {
-                tenant.roll(windows);
+                tenant.roll_windows(windows);
                 tenant
                     .quotas
                     .iter_mut()
-                    .for_each(|quota| quota.since = quota.since.saturating_add(quota.kind.of(used)));
+                    .for_each(|quota| quota.since = quota.since.saturating_add(quota.kind.units(used)));
             } else {
-                ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.kind.of(used))));
+                ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.kind.units(used))));
             }
         }
         ops
@@ -109,10 +112,10 @@ impl FarQuotas {
 }
 
 impl Tenant {
-    fn roll(&mut self, windows: Windows) {
+    fn roll_windows(&mut self, windows: Windows) {
         let own = self.limits.windows(windows);
-        for quota in self.quotas.iter_mut().filter(|quota| quota.window != own.of(quota.kind)) {
-            (quota.window, quota.before, quota.since) = (own.of(quota.kind), 0, 0);
+        for quota in self.quotas.iter_mut().filter(|quota| quota.window != own.get(quota.kind)) {
+            (quota.window, quota.before, quota.since) = (own.get(quota.kind), 0, 0);
         }
     }
 

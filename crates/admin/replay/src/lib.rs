@@ -16,13 +16,13 @@ mod stream_limits;
 mod tally;
 mod usage_estimate;
 
-pub use arrivals::{Arrival, Arrivals, Batch, Recorded, Stream};
-pub use limit_effects::{Bindings, LimitUse};
-pub use run::{Replayed, Run};
+pub use arrivals::{Arrival, Arrivals, Batch, RecordedOutcomes, Stream};
+pub use limit_effects::{LimitEffects, LimitUse};
+pub use run::{ReplayResult, Run};
 pub use simulated_cluster::{STEPS_MAX, Setup};
-pub use stream_limits::{KeyPriority, Party, UsedBefore};
+pub use stream_limits::{KeyPriority, PriorUsage, StreamLimits};
 pub use tally::Tally;
-pub use usage_estimate::{Guesses, Leeway};
+pub use usage_estimate::{ErrorMargin, EstimateBias};
 
 #[cfg(test)]
 mod tests;

@@ -2,28 +2,28 @@
 //! which keys wait behind which other keys.
 
 use crate::arrivals::Arrival;
-use crate::stream_limits::Party;
+use crate::stream_limits::StreamLimits;
 use ledger::model::{Dimension, LocalClock, PoolId, PoolLimits, QuotaKind, Scope, TenantLimits, Windows};
 use std::collections::BTreeMap;
-use store::usage::decisions::{LimitMet, LimitOf, dimension_number};
+use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, dimension_number};
 
 const MINUTE_US: u64 = 60_000_000;
 const RATES: [Dimension; 4] = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
 
 /// The minimum wait for a key to count as waiting behind other requests. A shorter wait is attributed to the leader.
-const WAITS_AFTER_US: u64 = 50_000;
+const WAIT_THRESHOLD_US: u64 = 50_000;
 /// The average number of waiting keys that are examined per request. If more keys are waiting, requests are sampled.
-const KEYS_AT_ONCE: u64 = 16;
+const KEYS_PER_REQUEST: u64 = 16;
 
 /// The effects of the limits in a run.
 #[derive(Debug, Default)]
-pub struct Bindings {
+pub struct LimitEffects {
     /// Every limit that applied to a request.
     pub limits: Vec<LimitUse>,
     /// For each pair of keys, the number of times that a request of the second key started or finished while the first
     /// key was waiting for the same model.
     pub behind: BTreeMap<(Scope, Scope), u64>,
-    places: BTreeMap<(LimitOf, u8), usize>,
+    places: BTreeMap<(ReachedLimitOwner, u8), usize>,
     /// For each stream, its key, its pool and the indexes of its limits.
     streams: Vec<(Scope, PoolId, Vec<usize>)>,
     /// For each pool and key, the number of waiting requests and the time since which the key has been waiting.
@@ -35,7 +35,7 @@ pub struct Bindings {
 #[derive(Clone, Debug)]
 pub struct LimitUse {
     /// The limit that applies when no schedule overrides it.
-    pub limit: LimitMet,
+    pub limit: ReachedLimit,
     /// The peak usage: concurrent requests, usage in one minute or usage in one quota period, depending on the type of
     /// limit.
     pub peak: u64,
@@ -64,37 +64,37 @@ impl LimitUse {
         u64::try_from((u128::from(self.peak) * 100).div_ceil(most.max(1))).unwrap_or(u64::MAX)
     }
 
-    fn note_day(&mut self, day: u64, is_bound: bool) {
+    fn record_day(&mut self, day: u64, is_bound: bool) {
         self.days_used += u64::from(std::mem::replace(&mut self.last_days[0], day) != day);
         self.days_bound += u64::from(is_bound && std::mem::replace(&mut self.last_days[1], day) != day);
     }
 
-    fn take(&mut self, window: u64, amount: u64) {
+    fn record_usage(&mut self, window: u64, amount: u64) {
         let before = if std::mem::replace(&mut self.window, window) == window { self.taken } else { 0 };
         self.taken = before.saturating_add(amount);
         self.peak = self.peak.max(self.taken);
     }
 
-    fn window_of(&self, kind: QuotaKind, windows: Windows) -> u64 {
-        self.clock.map_or(windows, |clock| windows.at(clock.ahead)).of(kind)
+    fn quota_window(&self, kind: QuotaKind, windows: Windows) -> u64 {
+        self.clock.map_or(windows, |clock| windows.with_offset(clock.ahead)).get(kind)
     }
 }
 
-impl Bindings {
-    pub(crate) fn add(&mut self, party: &Party, pool: PoolId) {
+impl LimitEffects {
+    pub(crate) fn add(&mut self, party: &StreamLimits, pool: PoolId) {
         // A pool has the same types of limits as a tenant, except for quotas.
         let PoolLimits { tokens, requests, concurrent, input_tokens, output_tokens } = party.pool_limits;
         let none = TenantLimits::unlimited(party.key, 0);
         let of_pool = TenantLimits { requests, tokens, concurrent, input_tokens, output_tokens, ..none };
         let owners = party.tenants.iter().map(|limits| (limits.scope.into(), limits));
         let mut places = Vec::new();
-        for (of, limits) in owners.chain([(LimitOf::Pool(party.pool.clone()), &of_pool)]) {
+        for (of, limits) in owners.chain([(ReachedLimitOwner::Pool(party.pool.clone()), &of_pool)]) {
             let quotas = limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, _)| kind.dimension());
             for dimension in RATES.into_iter().chain([Dimension::Concurrent]).chain(quotas) {
-                let mut limit = LimitMet::of_tenant(limits, dimension);
+                let mut limit = ReachedLimit::for_tenant(limits, dimension);
                 limit.of = of.clone();
                 if limit.most > 0 {
-                    places.push(self.place(limit, limits.clock));
+                    places.push(self.limit_index(limit, limits.clock));
                 }
             }
         }
@@ -102,13 +102,13 @@ impl Bindings {
             if let Some(place) =
                 self.places.get(&(before.limits.scope.into(), dimension_number(before.kind.dimension())))
             {
-                self.limits[*place].take(before.window, before.used);
+                self.limits[*place].record_usage(before.window, before.used);
             }
         }
         self.streams.push((party.key, pool, places));
     }
 
-    fn place(&mut self, limit: LimitMet, clock: Option<LocalClock>) -> usize {
+    fn limit_index(&mut self, limit: ReachedLimit, clock: Option<LocalClock>) -> usize {
         *self.places.entry((limit.of.clone(), dimension_number(limit.dimension()))).or_insert_with(|| {
             self.limits.push(LimitUse {
                 limit,
@@ -127,48 +127,55 @@ impl Bindings {
         })
     }
 
-    pub(crate) fn served(&mut self, arrival: &Arrival, now_us: u64, windows: Windows) {
+    pub(crate) fn record_served(&mut self, arrival: &Arrival, now_us: u64, windows: Windows) {
         for place in &self.streams[arrival.stream].2 {
             let one = &mut self.limits[*place];
             match one.limit.dimension() {
                 Dimension::Quota(_) if !arrival.is_inside => {}
-                Dimension::Concurrent => one.take(0, 1),
-                Dimension::Quota(kind) => one.take(one.window_of(kind, windows), kind.of(arrival.used)),
-                rate => one.take(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))]),
+                Dimension::Concurrent => one.record_usage(0, 1),
+                Dimension::Quota(kind) => one.record_usage(one.quota_window(kind, windows), kind.units(arrival.used)),
+                rate => {
+                    one.record_usage(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))])
+                }
             }
             if arrival.is_inside {
-                one.note_day(windows.day, false);
+                one.record_day(windows.day, false);
             }
         }
-        self.moved(arrival.stream, now_us);
+        self.record_contention(arrival.stream, now_us);
     }
 
-    pub(crate) fn ended(&mut self, stream: usize, now_us: u64) {
+    pub(crate) fn record_finished(&mut self, stream: usize, now_us: u64) {
         for place in &self.streams[stream].2 {
             let one = &mut self.limits[*place];
             one.taken -= u64::from(one.limit.dimension() == Dimension::Concurrent);
         }
-        self.moved(stream, now_us);
+        self.record_contention(stream, now_us);
     }
 
     /// Records that a limit delayed a request by `wait_us`, or rejected it if `wait_us` is `None`.
-    pub(crate) fn bound(&mut self, (of, dimension): (LimitOf, Dimension), wait_us: Option<u64>, day: u64) {
+    pub(crate) fn record_limit_hit(
+        &mut self,
+        (of, dimension): (ReachedLimitOwner, Dimension),
+        wait_us: Option<u64>,
+        day: u64,
+    ) {
         // A limit that only a schedule sets has not been registered yet.
-        let place = self.place(LimitMet::unknown(of, dimension), None);
+        let place = self.limit_index(ReachedLimit::unknown(of, dimension), None);
         let one = &mut self.limits[place];
         match wait_us {
             Some(wait_us) => (one.waited, one.wait_us) = (one.waited + 1, one.wait_us.saturating_add(wait_us)),
             None => one.refused += 1,
         }
-        one.note_day(day, true);
+        one.record_day(day, true);
     }
 
-    pub(crate) fn waits(&mut self, stream: usize, now_us: u64) {
+    pub(crate) fn start_waiting(&mut self, stream: usize, now_us: u64) {
         let (key, pool, _) = self.streams[stream];
         self.waiting.entry(pool).or_default().entry(key).or_insert((0, now_us)).0 += 1;
     }
 
-    pub(crate) fn waits_no_more(&mut self, stream: usize) {
+    pub(crate) fn stop_waiting(&mut self, stream: usize) {
         let (key, pool, _) = self.streams[stream];
         let Some(keys) = self.waiting.get_mut(&pool) else { return };
         match keys.get_mut(&key) {
@@ -179,13 +186,13 @@ impl Bindings {
 
     /// Records that a request of `stream` started or finished. Every key that is waiting for the same pool counts as
     /// having waited behind it.
-    fn moved(&mut self, stream: usize, now_us: u64) {
+    fn record_contention(&mut self, stream: usize, now_us: u64) {
         let (key, pool, _) = self.streams[stream];
         let Some(keys) = self.waiting.get(&pool).filter(|keys| !keys.is_empty()) else { return };
-        let every = (keys.len() as u64).div_ceil(KEYS_AT_ONCE);
+        let every = (keys.len() as u64).div_ceil(KEYS_PER_REQUEST);
         self.moves += 1;
         if self.moves.is_multiple_of(every) {
-            for (waiter, _) in keys.iter().filter(|(_, (_, since_us))| now_us > since_us + WAITS_AFTER_US) {
+            for (waiter, _) in keys.iter().filter(|(_, (_, since_us))| now_us > since_us + WAIT_THRESHOLD_US) {
                 *self.behind.entry((*waiter, key)).or_default() += every;
             }
         }

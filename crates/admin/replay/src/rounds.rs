@@ -1,12 +1,12 @@
 //! Estimates the duration of a leader round from the recorded decisions. Under a concurrency limit, each permit is idle
 //! for this long between two calls.
 
-/// The default duration, which is used until there is an estimate. `MOST_US` is the maximum plausible duration.
-const USUAL_US: u64 = 2_000;
-const MOST_US: u64 = 100_000;
+/// The default duration, which is used until there is an estimate. `ROUND_US_MAX` is the maximum plausible duration.
+const DEFAULT_ROUND_US: u64 = 2_000;
+const ROUND_US_MAX: u64 = 100_000;
 
 /// The minimum number of observations for an estimate.
-const SEEN_MIN: usize = 20;
+const SAMPLES_MIN: usize = 20;
 
 /// The observations since the last estimate. Times are paired with the index of their pool.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Rounds {
 impl Rounds {
     /// Returns the recent duration of a round. If there are enough observations, this is the mean time from the end of
     /// a call until its permit was granted again.
-    pub(crate) fn usual_us(&mut self) -> u64 {
+    pub(crate) fn estimate_us(&mut self) -> u64 {
         if !self.grants.is_empty() {
             self.ends.sort_unstable();
         }
@@ -31,21 +31,21 @@ impl Rounds {
             let end = self.ends[..self.ends.partition_point(|end| end <= grant)].last()?;
             // A request that arrived after the last call finished was waiting for something else, namely a permit that
             // a node had kept.
-            (end.0 == grant.0 && end.1 >= *asked_us).then(|| grant.1 - end.1).filter(|idle_us| *idle_us <= MOST_US)
+            (end.0 == grant.0 && end.1 >= *asked_us).then(|| grant.1 - end.1).filter(|idle_us| *idle_us <= ROUND_US_MAX)
         };
         let idle_us: Vec<u64> = self.grants.iter().filter_map(since_end).collect();
-        if idle_us.len() >= SEEN_MIN {
+        if idle_us.len() >= SAMPLES_MIN {
             self.known_us = Some(idle_us.iter().sum::<u64>() / idle_us.len() as u64);
             self.waits_us.clear();
-        } else if self.waits_us.len() >= SEEN_MIN {
+        } else if self.waits_us.len() >= SAMPLES_MIN {
             // Use the lower quartile, because the slower requests also waited for the previous round.
             let quarter = self.waits_us.len() / 4;
-            self.known_us = Some((*self.waits_us.select_nth_unstable(quarter).1).min(MOST_US));
+            self.known_us = Some((*self.waits_us.select_nth_unstable(quarter).1).min(ROUND_US_MAX));
             self.waits_us.clear();
         }
         self.ends.clear();
         self.grants.clear();
-        self.known_us.unwrap_or(USUAL_US)
+        self.known_us.unwrap_or(DEFAULT_ROUND_US)
     }
 }
 
@@ -56,14 +56,14 @@ mod tests {
     #[test]
     fn permit_handovers_outweigh_a_few_slow_waits() {
         let mut rounds = Rounds::default();
-        assert_eq!(rounds.usual_us(), USUAL_US);
+        assert_eq!(rounds.estimate_us(), DEFAULT_ROUND_US);
         rounds.waits_us = (1..=40).map(|ms| ms * 1_000).collect();
-        assert_eq!((rounds.usual_us(), rounds.usual_us()), (11_000, 11_000));
+        assert_eq!((rounds.estimate_us(), rounds.estimate_us()), (11_000, 11_000));
         rounds.waits_us = vec![40_000; 30];
         for at_us in (1..=30).map(|second| second * 1_000_000) {
             rounds.ends.extend([(1, at_us), (0, at_us + 2_900)]);
             rounds.grants.extend([((1, at_us + 3_000), at_us - 1), ((1, at_us + 50_000), at_us + 49_000)]);
         }
-        assert_eq!(rounds.usual_us(), 3_000);
+        assert_eq!(rounds.estimate_us(), 3_000);
     }
 }

@@ -3,33 +3,33 @@
 //! The simulation runs the production lease holder, policy and ledger, and passes the messages between them. It
 //! contains no admission logic itself.
 
-use crate::usage_estimate::Guesses;
+use crate::usage_estimate::EstimateBias;
 use gateway_config::calendar::Calendar;
 use gateway_config::calendar::hours::Hours;
-use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply};
+use ledger::entry::{ApplyResult, Entry, LogPos, NodeMessage, Op, Outcome, Reply};
 use ledger::holder::{LeaseHolder, WaitId, WaitOutcome};
 use ledger::model::{NodeId, PoolId, PoolLimits, TenantLimits, TimeRule, TimeRuleChange, TimedSubject};
 use ledger::policy::{Config, Policy};
 use ledger::rules::Rules;
 use ledger::state::State;
-use ledger::time::{Boot, LedgerClock, Stamp};
+use ledger::time::{BootTime, LedgerClock, Stamp};
 use std::sync::Arc;
 
 const NODE: NodeId = NodeId(1);
 const TERM: u64 = 1;
 const MINUTE_US: u64 = 60_000_000;
 /// The time on the node's boot clock at the start of a run.
-const UP_FOR_US: u64 = 10_000_000;
+const INITIAL_UPTIME_US: u64 = 10_000_000;
 
-/// The minimum delay until the next lease check, as on a real node. `REST_US_MAX` is the maximum delay.
-const LOOK_US: u64 = 20_000;
-const REST_US_MAX: u64 = 100_000;
+/// The minimum delay until the next lease check, as on a real node. `LEASE_CHECK_US_MAX` is the maximum delay.
+const LEASE_CHECK_US_MIN: u64 = 20_000;
+const LEASE_CHECK_US_MAX: u64 = 100_000;
 /// The time that the leader pauses after an empty round.
 const EMPTY_ROUND_US: u64 = 1_000;
 /// The number of operations at which an entry might have left further operations for the next entry.
-const FULL_ENTRY: usize = 100;
+const FULL_ENTRY_OPS: usize = 100;
 /// The number of waiting requests for which a step grows by one base step length.
-const WAITING_FOR_STEP: u64 = 150;
+const WAITERS_PER_STEP: u64 = 150;
 /// The maximum length of a step, as a multiple of [`Setup::step_us`].
 pub const STEPS_MAX: u64 = 5;
 /// The maximum request duration. It affects only the permits of lost processes, and a replay never loses a process.
@@ -52,12 +52,12 @@ pub struct Setup {
     /// These messages are most of the work of a run. The interval grows while many requests are waiting.
     pub step_us: u64,
     /// The assumption that is used for all uncertain values.
-    pub guesses: Guesses,
+    pub guesses: EstimateBias,
 }
 
 /// The simulated cluster. Its times are on the wall clock of the recorded requests.
 #[derive(Debug)]
-pub(crate) struct Group {
+pub(crate) struct SimulatedCluster {
     pub(crate) setup: Setup,
     pub(crate) holder: LeaseHolder,
     pub(crate) state: State,
@@ -73,7 +73,7 @@ pub(crate) struct Group {
     /// estimated as the number decided after the previous step.
     pub(crate) behind: usize,
     /// The contacts that the leader has not processed yet.
-    contacts: Vec<Contact>,
+    contacts: Vec<NodeMessage>,
     /// The replies of the round in progress, which arrive at `replied_us`.
     replies: Vec<Reply>,
     replied_us: u64,
@@ -90,15 +90,15 @@ pub(crate) struct Group {
     pools_version: u64,
 }
 
-impl Group {
+impl SimulatedCluster {
     pub(crate) fn new(setup: Setup, now_us: u64) -> Self {
         let mut group = Self {
             holder: LeaseHolder::new(Rules::ALL),
             state: State::new(Rules::ALL),
             policy: Policy::new(setup.order.clone()),
-            clock: LedgerClock::new(Stamp(0), Boot(0), Rules::ALL),
+            clock: LedgerClock::new(Stamp(0), BootTime(0), Rules::ALL),
             setup,
-            origin_us: now_us.saturating_sub(UP_FOR_US),
+            origin_us: now_us.saturating_sub(INITIAL_UPTIME_US),
             now_us,
             round_us: 0,
             waiting: 0,
@@ -113,25 +113,25 @@ impl Group {
             minute_us: 0,
             pools_version: 0,
         };
-        group.policy.begin_term(TERM, group.boot());
+        group.policy.start_term(TERM, group.boot());
         let up = Op::NodeUp { node: NODE, boot_id: "replay".into(), life: 1 };
         if let [Outcome::Up(incarnation), ..] =
             group.apply(vec![up, Op::Finalize { level: ledger::LEVEL }]).outcomes[..]
         {
-            group.holder.hold_all_kinds();
+            group.holder.enable_all_kinds();
             group.holder.node_up(NODE, incarnation, group.state.stamp());
         }
         for (rule, _) in group.setup.rules.clone() {
             let over = group.state.time_rules().version();
             group.change_rules(TimeRuleChange::Set { rule, over, limits: Vec::new() });
         }
-        group.look_at_calendar();
+        group.advance_calendar();
         group
     }
 
     /// Returns the time on the node's boot clock.
-    pub(crate) fn boot(&self) -> Boot {
-        Boot(self.now_us - self.origin_us)
+    pub(crate) fn boot(&self) -> BootTime {
+        BootTime(self.now_us - self.origin_us)
     }
 
     /// Returns the ID of the pool `name`, creating the pool with `limits` if it does not exist.
@@ -146,8 +146,8 @@ impl Group {
     }
 
     /// Registers a tenant's base limits with the schedules, if any schedule refers to the tenant.
-    pub(crate) fn introduce(&mut self, own: &TenantLimits) {
-        let known = self.state.time_rules().limits_of(own.scope);
+    pub(crate) fn register_tenant(&mut self, own: &TenantLimits) {
+        let known = self.state.time_rules().effective_limits(own.scope);
         if known.is_some_and(|known| known.store_version() < own.version) {
             let of = TimedSubject::Tenant(own.scope);
             self.change_rules(TimeRuleChange::Hold { of, kinds: Vec::new(), keep: false, limits: Some(*own) });
@@ -159,7 +159,7 @@ impl Group {
     /// The pause grows with the queue, because each round examines all waiting requests and a long queue changes
     /// slowly.
     pub(crate) fn step_us(&self) -> u64 {
-        self.setup.step_us * (self.waiting as u64 / WAITING_FOR_STEP).clamp(1, STEPS_MAX)
+        self.setup.step_us * (self.waiting as u64 / WAITERS_PER_STEP).clamp(1, STEPS_MAX)
     }
 
     /// Returns the time of the cluster's next internal event.
@@ -172,20 +172,21 @@ impl Group {
     /// Processes the events that are due, and returns the leader's decisions on waiting requests.
     pub(crate) fn step(&mut self) -> Vec<(WaitId, WaitOutcome)> {
         if self.now_us >= self.minute_us {
-            self.look_at_calendar();
+            self.advance_calendar();
         }
         let now = self.boot();
         let mut decided = Vec::new();
         if self.now_us >= self.replied_us && !self.replies.is_empty() {
             for reply in std::mem::take(&mut self.replies) {
-                decided.extend(self.holder.reply(now, &reply));
+                decided.extend(self.holder.handle_reply(now, &reply));
             }
             self.behind = if self.setup.step_us > 0 { decided.len() } else { 0 };
             self.send();
         }
         if self.now_us >= self.look_us.max(self.silent_us) {
-            self.contacts.extend(self.holder.contact(now));
-            let rest_us = self.holder.due(now).map(|due| due.0.saturating_sub(now.0).max(LOOK_US));
+            self.contacts.extend(self.holder.next_message(now));
+            let rest_us =
+                self.holder.next_message_due(now).map(|due| due.0.saturating_sub(now.0).max(LEASE_CHECK_US_MIN));
             self.look_us = rest_us.map_or(u64::MAX, |rest_us| self.now_us + rest_us);
         }
         if self.now_us >= self.free_us && (!self.contacts.is_empty() || self.now_us >= self.wake_us) {
@@ -199,9 +200,9 @@ impl Group {
         if self.now_us < self.silent_us {
             self.look_us = self.look_us.min(self.silent_us);
         } else if self.holder.is_urgent() {
-            self.contacts.extend(self.holder.contact(self.boot()));
+            self.contacts.extend(self.holder.next_message(self.boot()));
         }
-        self.look_us = self.look_us.min(self.now_us + REST_US_MAX);
+        self.look_us = self.look_us.min(self.now_us + LEASE_CHECK_US_MAX);
     }
 
     fn round(&mut self) {
@@ -211,24 +212,24 @@ impl Group {
         if !plan.ops.is_empty() {
             // The size of an entry is limited. Skip the pause after a full entry, so that stepping does not limit the
             // throughput.
-            let step_us = if plan.ops.len() < FULL_ENTRY { self.step_us() } else { 0 };
+            let step_us = if plan.ops.len() < FULL_ENTRY_OPS { self.step_us() } else { 0 };
             let applied = self.apply(std::mem::take(&mut plan.ops));
             self.replies = self.policy.finish(&self.state, plan, &applied);
             (self.replied_us, self.silent_us) = (self.now_us + self.round_us.max(1), self.now_us + step_us);
             self.free_us = self.replied_us.max(self.silent_us);
         }
-        let wake = self.policy.wake(now, &self.clock, &self.state);
+        let wake = self.policy.next_wakeup(now, &self.clock, &self.state);
         self.wake_us = wake.map_or(u64::MAX, |wake| wake.0.saturating_add(self.origin_us));
     }
 
     /// Commits an entry with `ops`.
-    pub(crate) fn apply(&mut self, ops: Vec<Op>) -> Applied {
-        let at = LogPos { term: TERM, index: self.state.at().index + 1 };
+    pub(crate) fn apply(&mut self, ops: Vec<Op>) -> ApplyResult {
+        let at = LogPos { term: TERM, index: self.state.last_applied().index + 1 };
         self.state.apply(at, &Entry { proposer_term: TERM, stamp: self.clock.stamp(self.boot()), ops })
     }
 
     /// Commits an entry with `ops`, unless `ops` is empty.
-    pub(crate) fn tell(&mut self, ops: Vec<Op>) {
+    pub(crate) fn apply_if_any(&mut self, ops: Vec<Op>) {
         if !ops.is_empty() {
             self.apply(ops);
         }
@@ -239,7 +240,7 @@ impl Group {
     }
 
     /// Starts the quota periods and schedules that are due. All of them start on a minute boundary.
-    fn look_at_calendar(&mut self) {
+    fn advance_calendar(&mut self) {
         self.minute_us = (self.now_us / MINUTE_US + 1) * MINUTE_US;
         let shown = self.setup.calendar.windows(self.now_us);
         let known = self.state.windows();
@@ -251,9 +252,9 @@ impl Group {
             self.apply(vec![Op::RollDay { day }, Op::RollMonth { month }, Op::RollQuarter { quarter }]);
             self.holder.set_windows(shown, self.state.windows());
         }
-        let in_force = self.setup.rules.iter().filter(|(_, hours)| hours.are_at(self.now_us));
+        let in_force = self.setup.rules.iter().filter(|(_, hours)| hours.contains(self.now_us));
         let rules: Vec<Arc<str>> = in_force.map(|(rule, _)| rule.name.clone()).collect();
-        let known = self.state.time_rules().in_force();
+        let known = self.state.time_rules().active();
         if rules.len() != known.len() || rules.iter().any(|rule| !known.contains(rule)) {
             self.change_rules(TimeRuleChange::Show { node: NODE, voters: vec![NODE], rules });
         }

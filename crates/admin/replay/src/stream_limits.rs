@@ -7,7 +7,7 @@ use store::identity::Tier;
 
 /// The limits and priority that apply to one stream.
 #[derive(Clone, Debug)]
-pub struct Party {
+pub struct StreamLimits {
     /// The label of the stream's pool.
     pub pool: Arc<str>,
     /// The limits of the pool when no schedule overrides them.
@@ -20,7 +20,7 @@ pub struct Party {
     /// The priority settings of the key. If this is `None`, each request keeps its recorded priority.
     pub priority: Option<KeyPriority>,
     /// The quota usage at the start of the run, for the tenants that no earlier party includes.
-    pub used_before: Vec<UsedBefore>,
+    pub used_before: Vec<PriorUsage>,
 }
 
 /// The priority settings of an API key.
@@ -36,7 +36,7 @@ pub struct KeyPriority {
 
 /// The usage of a quota at the start of a run.
 #[derive(Clone, Copy, Debug)]
-pub struct UsedBefore {
+pub struct PriorUsage {
     /// The limits of the tenant that owns the quota.
     pub limits: TenantLimits,
     /// The type of the quota.
@@ -52,7 +52,7 @@ impl KeyPriority {
     ///
     /// A schedule for the key takes precedence. Otherwise, a schedule for the key's tier applies, unless the key's
     /// priority differs from the tier's.
-    pub(crate) fn under(self, rules: &TimeRules, key: Scope) -> Self {
+    pub(crate) fn with_rules(self, rules: &TimeRules, key: Scope) -> Self {
         let set = |of: TimedSubject| match rules.value(&of, TimedKind::Priority) {
             Some((TimedValue::Priority(priority), _)) => Some(priority),
             _ => None,
@@ -63,7 +63,7 @@ impl KeyPriority {
     }
 
     /// Returns the effective priority of a request, given the priority that it chose, if any.
-    pub(crate) fn of(self, chosen: Option<u8>) -> u8 {
+    pub(crate) fn resolve(self, chosen: Option<u8>) -> u8 {
         chosen.unwrap_or(self.own).max(self.ceiling.min(self.own))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The binary precision of the wait time histogram, which is accurate to one part in 128.
-const DIGITS: u32 = 7;
+const PRECISION_BITS: u32 = 7;
 
 /// The counts, wait times and cost of a set of requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,24 +30,24 @@ pub struct Tally {
 
 impl Tally {
     /// Counts a rejected request.
-    pub fn refuse(&mut self) {
+    pub fn count_rejected(&mut self) {
         self.requests += 1;
         self.refused += 1;
     }
 
     /// Counts a request that was served after waiting for `wait_us`.
-    pub fn serve(&mut self, wait_us: u64) {
+    pub fn count_served(&mut self, wait_us: u64) {
         self.requests += 1;
         if wait_us > 0 {
             self.waited += 1;
             self.wait_us = self.wait_us.saturating_add(wait_us);
-            let dropped = wait_us.ilog2().saturating_sub(DIGITS);
+            let dropped = wait_us.ilog2().saturating_sub(PRECISION_BITS);
             *self.waits.entry(wait_us >> dropped << dropped).or_default() += 1;
         }
     }
 
     pub(crate) fn charge(&mut self, used: ledger::model::Spend) {
-        self.tokens = self.tokens.saturating_add(used.tokens_in_all());
+        self.tokens = self.tokens.saturating_add(used.quota_tokens());
         self.cost_nano_usd = self.cost_nano_usd.saturating_add(used.cost_nano_usd);
     }
 
@@ -65,7 +65,7 @@ impl Tally {
     }
 
     /// Returns the given percentile of the wait times of the served requests.
-    pub fn wait_us_of(&self, percent: u64) -> u64 {
+    pub fn wait_percentile_us(&self, percent: u64) -> u64 {
         let served = self.requests - self.refused;
         let mut left = (served * percent).div_ceil(100).saturating_sub(served - self.waited);
         let mut longest = 0;
@@ -87,12 +87,12 @@ mod tests {
     fn wait_times_cover_only_served_requests() {
         let mut tally = Tally::default();
         let mut more = Tally::default();
-        (0..40).for_each(|_| tally.serve(0));
-        (0..500).for_each(|_| tally.refuse());
-        (1..=60).for_each(|seconds| more.serve(seconds * 1_000_000));
+        (0..40).for_each(|_| tally.count_served(0));
+        (0..500).for_each(|_| tally.count_rejected());
+        (1..=60).for_each(|seconds| more.count_served(seconds * 1_000_000));
         tally.add(&more);
-        let seconds = [40, 50, 95, 100].map(|percent| tally.wait_us_of(percent).div_ceil(1_000_000));
+        let seconds = [40, 50, 95, 100].map(|percent| tally.wait_percentile_us(percent).div_ceil(1_000_000));
         assert_eq!((seconds, tally.waited, tally.requests), ([0, 10, 55, 60], 60, 600));
-        assert_eq!(Tally::default().wait_us_of(50), 0);
+        assert_eq!(Tally::default().wait_percentile_us(50), 0);
     }
 }

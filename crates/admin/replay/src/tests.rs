@@ -10,8 +10,8 @@ use ledger::model::{
 use ledger::policy::{Config, Discipline};
 use store::identity::Tier;
 use store::usage::decisions::{
-    Amounts, Called, End, Entry, Facts, Head, LAST, LimitMet, LimitOf, Refusal, Refused, SLOT_US, Size, Slot, Terms,
-    Wait, Who,
+    Amounts, AttemptEnd, CallDetails, CallerIds, DecisionDetails, DecisionParams, Entry, FINAL_ATTEMPT, Head,
+    ReachedLimit, ReachedLimitOwner, RecordedError, RejectionDetails, RequestSize, SLOT_US, Slot, Wait,
 };
 
 const SECOND_US: u64 = 1_000_000;
@@ -27,7 +27,7 @@ fn setup() -> Setup {
         rules: Vec::new(),
         calendar: Calendar::utc(),
         step_us: 0,
-        guesses: Guesses::Likely,
+        guesses: EstimateBias::Likely,
     }
 }
 
@@ -35,8 +35,8 @@ fn key(number: u8) -> Scope {
     Scope { kind: ScopeKind::Key, id: [number; 16] }
 }
 
-fn party(number: u8, priority: u8, pool_limits: PoolLimits) -> Party {
-    Party {
+fn party(number: u8, priority: u8, pool_limits: PoolLimits) -> StreamLimits {
+    StreamLimits {
         pool: "m".into(),
         pool_limits,
         key: key(number),
@@ -51,8 +51,8 @@ fn concurrent(most: u64) -> PoolLimits {
 }
 
 const AMOUNTS: Amounts = Amounts { tokens: 100, output_tokens: 50, extra_tokens: 0, cost_nano_usd: 7 };
-const SIZE: Size =
-    Size { prompt_tokens: 50, reserved: AMOUNTS, expected_nano_usd: 7, least_tokens: 100, least_nano_usd: 7 };
+const SIZE: RequestSize =
+    RequestSize { prompt_tokens: 50, reserved: AMOUNTS, expected_nano_usd: 7, least_tokens: 100, least_nano_usd: 7 };
 
 /// Returns `count` evenly spaced requests, each of which uses 100 tokens, runs for one second and waits for up to ten
 /// seconds.
@@ -70,13 +70,13 @@ fn steady(stream: usize, every_us: u64, count: u64) -> impl Iterator<Item = Arri
     })
 }
 
-fn run(setup: Setup, parties: Vec<Party>, arrivals: impl Iterator<Item = Arrival>) -> Replayed {
+fn run(setup: Setup, parties: Vec<StreamLimits>, arrivals: impl Iterator<Item = Arrival>) -> ReplayResult {
     let mut run = Run::new(setup, MIDNIGHT_US, true);
     let mut arrivals = arrivals.collect::<Vec<_>>();
     parties.into_iter().for_each(|party| run.add(party));
     arrivals.sort_by_key(|arrival| arrival.at_us);
-    run.take(&Batch { arrivals, round_us: 1_000 });
-    run.end()
+    run.replay_batch(&Batch { arrivals, round_us: 1_000 });
+    run.finish()
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_rate_serves_what_it_allows_and_no_less() {
     // The limit admits five requests per second for 110 s, plus a burst of five.
     let half = under(rate(500));
     assert!((550..=555).contains(&(half.requests - half.refused)), "{half:?}");
-    assert!(half.wait_us_of(50).abs_diff(10 * SECOND_US) < SECOND_US / 4, "{half:?}");
+    assert!(half.wait_percentile_us(50).abs_diff(10 * SECOND_US) < SECOND_US / 4, "{half:?}");
     assert_eq!(half.cost_nano_usd, 7 * (half.requests - half.refused));
 }
 
@@ -101,7 +101,10 @@ fn urgent_requests_are_served_before_the_others() {
     let replayed = run(setup(), parties, steady(0, SECOND_US / 3, 300).chain(steady(1, SECOND_US / 2, 200)));
     let [urgent, other] = &replayed.tallies[..] else { panic!() };
     assert_eq!(urgent.refused, 0);
-    assert!(urgent.wait_us_of(95) < SECOND_US && other.wait_us_of(50) > 8 * SECOND_US, "{urgent:?} {other:?}");
+    assert!(
+        urgent.wait_percentile_us(95) < SECOND_US && other.wait_percentile_us(50) > 8 * SECOND_US,
+        "{urgent:?} {other:?}"
+    );
     // The second key gets one of the four permits, and all four once the urgent requests have finished.
     assert!((115..=125).contains(&(other.requests - other.refused)), "{other:?}");
     let bindings = replayed.bindings.unwrap();
@@ -121,7 +124,10 @@ fn a_stepped_run_serves_as_many_requests_as_an_unstepped_one() {
             run(Setup { step_us, ..setup() }, vec![party(1, 5, limits)], arrivals).tallies.remove(0)
         });
         assert!(exact.refused > 500 && stepped.refused.abs_diff(exact.refused) <= 50, "{exact:?} {stepped:?}");
-        assert!(stepped.wait_us_of(50).abs_diff(exact.wait_us_of(50)) < SECOND_US / 2, "{exact:?} {stepped:?}");
+        assert!(
+            stepped.wait_percentile_us(50).abs_diff(exact.wait_percentile_us(50)) < SECOND_US / 2,
+            "{exact:?} {stepped:?}"
+        );
     }
 }
 
@@ -139,10 +145,10 @@ fn a_quota_starts_from_prior_usage_and_resets_daily() {
     let kind = QuotaWindow::Day.tokens();
     let quotas = Quotas::default().with(kind, Some(QuotaLimit::hard(1_000)));
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
-    let used_before = vec![UsedBefore { limits, kind, window: 20_811, used: 600 }];
-    let party = Party { tenants: vec![limits], used_before, ..party(1, 5, PoolLimits::default()) };
+    let used_before = vec![PriorUsage { limits, kind, window: 20_811, used: 600 }];
+    let party = StreamLimits { tenants: vec![limits], used_before, ..party(1, 5, PoolLimits::default()) };
     // Each request's worst case exceeds the whole quota, so it has to reserve less.
-    let size = Size { reserved: Amounts { extra_tokens: 32_000, ..AMOUNTS }, ..SIZE };
+    let size = RequestSize { reserved: Amounts { extra_tokens: 32_000, ..AMOUNTS }, ..SIZE };
     let replayed = run(setup(), vec![party], steady(0, HOUR_US, 72).map(|arrival| Arrival { size, ..arrival }));
     assert_eq!(replayed.tallies[0].refused, 72 - 4 - 10 - 10);
     let quota = &replayed.bindings.unwrap().limits[0];
@@ -152,7 +158,7 @@ fn a_quota_starts_from_prior_usage_and_resets_daily() {
 #[test]
 fn schedules_apply_during_their_hours() {
     let rule = |of, value| {
-        let hours = Hours::of(&[], "01:00", "02:00", "UTC").unwrap();
+        let hours = Hours::parse(&[], "01:00", "02:00", "UTC").unwrap();
         Setup {
             rules: vec![(TimeRule { name: "night".into(), text: "".into(), sets: vec![(of, value)] }, hours)],
             ..setup()
@@ -182,12 +188,17 @@ fn schedules_apply_during_their_hours() {
 
 #[test]
 fn only_requests_rejected_by_a_limit_are_resubmitted() {
-    let who = Who { key: Some([1; 16]), ..Who::default() };
-    let terms = Terms { model: Some("m".into()), pool: Some("m".into()), wait_ms_max: 5_000, ..Terms::default() };
+    let who = CallerIds { key: Some([1; 16]), ..CallerIds::default() };
+    let terms = DecisionParams {
+        model: Some("m".into()),
+        pool: Some("m".into()),
+        wait_ms_max: 5_000,
+        ..DecisionParams::default()
+    };
     let served = Head { who, terms, limit: None, refusal: None };
-    let refusal = Some(Box::new(Refusal { status: 429, reason: "any".into(), sentence: "".into() }));
-    let by = |of: LimitOf| Head {
-        limit: Some(Box::new(LimitMet::unknown(of, Dimension::Requests))),
+    let refusal = Some(Box::new(RecordedError { status: 429, reason: "any".into(), sentence: "".into() }));
+    let by = |of: ReachedLimitOwner| Head {
+        limit: Some(Box::new(ReachedLimit::unknown(of, Dimension::Requests))),
         refusal: refusal.clone(),
         ..served.clone()
     };
@@ -199,23 +210,23 @@ fn only_requests_rejected_by_a_limit_are_resubmitted() {
         Head { refusal: refusal.clone(), ..served.clone() },
     ];
     let charged = Amounts { tokens: 60, output_tokens: 10, extra_tokens: 0, cost_nano_usd: 3 };
-    let called = End::Called(Called { charged, took_us: 77, ..Called::default() });
-    let flood = End::Refused(Refused { more: 2, more_within_us: 10, ..Refused::default() });
+    let called = AttemptEnd::Called(CallDetails { charged, took_us: 77, ..CallDetails::default() });
+    let flood = AttemptEnd::Refused(RejectionDetails { more: 2, more_within_us: 10, ..RejectionDetails::default() });
     let entry = |request: u8, call, head, after_us: u64, end| Entry {
         request: [request; 16],
         call,
         head,
         node: 1,
         at_us: MIDNIGHT_US + after_us,
-        facts: Facts { size: Some(SIZE), wait: Wait::default(), end },
+        facts: DecisionDetails { size: Some(SIZE), wait: Wait::default(), end },
     };
     let entries = vec![
-        entry(1, 0, 0, 0, End::Unreached),
+        entry(1, 0, 0, 0, AttemptEnd::Unreached),
         entry(1, 1, 0, 1, called),
         entry(1, 2, 0, SLOT_US + 1, called),
-        entry(2, LAST, 1, 100, flood),
-        entry(3, LAST, 2, 200, End::Refused(Refused::default())),
-        entry(4, LAST, 3, 300, End::Refused(Refused::default())),
+        entry(2, FINAL_ATTEMPT, 1, 100, flood),
+        entry(3, FINAL_ATTEMPT, 2, 200, AttemptEnd::Refused(RejectionDetails::default())),
+        entry(4, FINAL_ATTEMPT, 3, 300, AttemptEnd::Refused(RejectionDetails::default())),
     ];
     let mut arrivals = Arrivals::new(MIDNIGHT_US..u64::MAX);
     let batch = arrivals.batch(&[Slot { number: MIDNIGHT_US / SLOT_US, heads, entries }]);
@@ -223,7 +234,7 @@ fn only_requests_rejected_by_a_limit_are_resubmitted() {
     assert_eq!(seen, [1, 100, 105, 110].map(|at| (at, Spend::from(charged), 77)));
     let rest = arrivals.batch(&[]).arrivals;
     assert_eq!(rest.iter().map(|one| one.is_first).collect::<Vec<_>>(), [false]);
-    let Recorded { tallies, guessed, refused_otherwise, .. } = arrivals.end();
+    let RecordedOutcomes { tallies, guessed, refused_otherwise, .. } = arrivals.finish();
     assert_eq!((tallies[0].requests, tallies[0].refused, tallies[0].cost_nano_usd), (4, 3, 6));
     assert_eq!((guessed, refused_otherwise), (3, 2));
 }
@@ -232,25 +243,33 @@ fn only_requests_rejected_by_a_limit_are_resubmitted() {
 /// the second key is rejected while all responses grow by 50%.
 #[test]
 fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
-    let terms = Terms { model: Some("m".into()), pool: Some("m".into()), wait_ms_max: 5_000, ..Terms::default() };
-    let head =
-        |key| Head { who: Who { key: Some([key; 16]), ..Who::default() }, terms: terms.clone(), ..Head::default() };
+    let terms = DecisionParams {
+        model: Some("m".into()),
+        pool: Some("m".into()),
+        wait_ms_max: 5_000,
+        ..DecisionParams::default()
+    };
+    let head = |key| Head {
+        who: CallerIds { key: Some([key; 16]), ..CallerIds::default() },
+        terms: terms.clone(),
+        ..Head::default()
+    };
     let refused = Head {
-        limit: Some(Box::new(LimitMet::unknown(key(2).into(), Dimension::Requests))),
-        refusal: Some(Box::new(Refusal { status: 429, reason: "any".into(), sentence: "".into() })),
+        limit: Some(Box::new(ReachedLimit::unknown(key(2).into(), Dimension::Requests))),
+        refusal: Some(Box::new(RecordedError { status: 429, reason: "any".into(), sentence: "".into() })),
         ..head(2)
     };
-    let size = Size { reserved: Amounts { tokens: 1_050, output_tokens: 1_000, ..AMOUNTS }, ..SIZE };
+    let size = RequestSize { reserved: Amounts { tokens: 1_050, output_tokens: 1_000, ..AMOUNTS }, ..SIZE };
     let slot = |nth: u64| {
         let entry = |at: u64| {
             let usual = [100, 300][at as usize % 2] * (20 + nth.saturating_sub(20).min(10)) / 20;
             let output_tokens = usual * (50 + at * 37 % 100) / 100;
             let charged = Amounts { tokens: 50 + output_tokens, output_tokens, ..AMOUNTS };
             let (head, end) = match at % 2 {
-                1 if nth >= 20 => (2, End::Refused(Refused::default())),
-                head => (head as usize, End::Called(Called { charged, ..Called::default() })),
+                1 if nth >= 20 => (2, AttemptEnd::Refused(RejectionDetails::default())),
+                head => (head as usize, AttemptEnd::Called(CallDetails { charged, ..CallDetails::default() })),
             };
-            let facts = Facts { size: Some(size), wait: Wait::default(), end };
+            let facts = DecisionDetails { size: Some(size), wait: Wait::default(), end };
             Entry { request: [at as u8; 16], call: 0, head, node: 1, at_us: MIDNIGHT_US + nth * SLOT_US + at, facts }
         };
         let heads = vec![head(1), head(2), refused.clone()];
@@ -260,7 +279,7 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
     let guessed: Vec<_> = batch.arrivals.iter().filter(|one| one.leeway.is_some()).collect();
     let [first, last] = [guessed[0], guessed[1_999]].map(|one| one.used.output_tokens);
     assert!(first.abs_diff(300) <= 9 && last.abs_diff(450) <= 14, "{first} {last}");
-    let tokens = [Guesses::Shorter, Guesses::Likely, Guesses::Longer].map(|guesses| {
+    let tokens = [EstimateBias::Shorter, EstimateBias::Likely, EstimateBias::Longer].map(|guesses| {
         let parties = [1, 2].map(|key| party(key, 5, PoolLimits::default())).into();
         let tallies = run(Setup { guesses, ..setup() }, parties, batch.arrivals.iter().copied()).tallies;
         assert_eq!((tallies[0].guessed, tallies[1].guessed), (0, 2_000));
@@ -272,7 +291,7 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
 
 #[test]
 fn barely_enough_permits_give_a_wait_range_even_without_estimated_responses() {
-    let [short, likely, long] = [Guesses::Shorter, Guesses::Likely, Guesses::Longer].map(|guesses| {
+    let [short, likely, long] = [EstimateBias::Shorter, EstimateBias::Likely, EstimateBias::Longer].map(|guesses| {
         let arrivals = steady(0, SECOND_US / 10, 2_000);
         run(Setup { guesses, ..setup() }, vec![party(1, 5, concurrent(10))], arrivals).tallies.remove(0)
     });
@@ -288,11 +307,16 @@ fn steps_add_no_delay_when_arrivals_exceed_one_entry() {
     // 10,000 requests arrive per second for 15 s, and the limit admits 9,000 per second.
     let tokens = Some(BucketLimit { rate: Rate::per_sec(900_000), burst: 900_000 });
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
-    let party = Party { tenants: vec![limits], ..party(1, 5, PoolLimits { tokens, ..PoolLimits::default() }) };
+    let party = StreamLimits { tenants: vec![limits], ..party(1, 5, PoolLimits { tokens, ..PoolLimits::default() }) };
     let setup = Setup { step_us: 100_000, queue_depth: 100_000, ..setup() };
     let arrivals = steady(0, 100, 150_000);
     let tally = run(setup, vec![party], arrivals).tallies.remove(0);
-    assert!(tally.refused == 0 && tally.wait_us_of(100) < 2 * SECOND_US, "{} {}", tally.refused, tally.wait_us_of(100));
+    assert!(
+        tally.refused == 0 && tally.wait_percentile_us(100) < 2 * SECOND_US,
+        "{} {}",
+        tally.refused,
+        tally.wait_percentile_us(100)
+    );
 }
 
 #[test]
@@ -308,10 +332,11 @@ fn stepped_quotas_reject_as_many_requests_despite_late_ledger_updates() {
         // the last key also has a rate limit.
         let rate = Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 });
         let own = [of(key(1), 30_000), of(key(2), 1 << 40), TenantLimits { requests: rate, ..of(key(3), 1 << 40) }];
-        let party = |(number, own)| Party { tenants: vec![own, of(team, 200_000)], ..party(number, 5, concurrent(20)) };
-        let mut parties: Vec<Party> = (1..).zip(own).map(party).collect();
-        let window = Calendar::utc().windows(MIDNIGHT_US).of(kind);
-        parties[0].used_before = vec![UsedBefore { limits: own[0], kind, window, used: 10_000 }];
+        let party =
+            |(number, own)| StreamLimits { tenants: vec![own, of(team, 200_000)], ..party(number, 5, concurrent(20)) };
+        let mut parties: Vec<StreamLimits> = (1..).zip(own).map(party).collect();
+        let window = Calendar::utc().windows(MIDNIGHT_US).get(kind);
+        parties[0].used_before = vec![PriorUsage { limits: own[0], kind, window, used: 10_000 }];
         let on_day = |day: u64| {
             let all = (0..3).flat_map(|stream| steady(stream, SECOND_US / 7, 1_500));
             all.map(move |one| Arrival { at_us: one.at_us + day * 24 * HOUR_US, ..one })

@@ -6,20 +6,20 @@
 //! those hours.
 
 use ledger::model::Spend;
-use store::usage::decisions::{Amounts, Called, Size};
+use store::usage::decisions::{Amounts, CallDetails, RequestSize};
 
 /// The factor by which the weight of earlier calls decays with each new call. The three constants apply to a stream, a
 /// prompt class and a whole model.
-const KEPT: f64 = 0.999;
-const KEPT_OF_CLASS: f64 = 0.99;
-const KEPT_LATELY: f64 = 0.995;
+const STREAM_DECAY: f64 = 0.999;
+const CLASS_DECAY: f64 = 0.99;
+const MODEL_DECAY: f64 = 0.995;
 
 /// The assumed systematic error of estimated responses. On the Azure trace of 2023, their sum is typically off by 2%.
-const LEEWAY: f64 = 0.05;
+const SYSTEMATIC_ERROR: f64 = 0.05;
 
 /// The reciprocal of the relative uncertainty of request durations. When permits are exhausted, this uncertainty
 /// changes the wait times of a key that barely gets its share by 20%.
-const TIME_PARTS: u64 = 200;
+const DURATION_ERROR_DIVISOR: u64 = 200;
 
 /// The number of prompt size classes, with four classes per doubling. A class has little influence until it has
 /// `CLASS_CALLS` calls.
@@ -28,25 +28,25 @@ const CLASS_CALLS: f64 = 2.0;
 
 /// The multiple of the variance of a stream's mean that is attributed to chance. A stream is treated like all others
 /// unless it differs by more than that.
-const CHANCE: f64 = 2.0;
+const NOISE_FACTOR: f64 = 2.0;
 
 /// The assumed duration of a call to a model for which no call has been observed.
-const BLIND_US: u64 = 1_000_000;
+const DEFAULT_DURATION_US: u64 = 1_000_000;
 
 /// The properties of a request that an estimate depends on.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
-    pub(crate) size: Size,
+pub(crate) struct RequestFeatures {
+    pub(crate) size: RequestSize,
     /// The prices of 1,000 input tokens and 1,000 output tokens.
     pub(crate) price: Option<[u64; 2]>,
-    /// The fraction of the reserved output tokens that responses to similar prompts use. See [`ByPrompt`].
+    /// The fraction of the reserved output tokens that responses to similar prompts use. See [`PromptSizeStats`].
     pub(crate) share: f64,
 }
 
 /// The fraction of the reserved output tokens that a model's responses use, by prompt size. The prompt size
 /// distinguishes different workloads.
 #[derive(Clone, Debug)]
-pub(crate) struct ByPrompt {
+pub(crate) struct PromptSizeStats {
     /// For each class, the weighted sums of calls, reserved output tokens and used output tokens. The last element
     /// covers all classes.
     sums: Vec<[f64; 3]>,
@@ -56,7 +56,7 @@ pub(crate) struct ByPrompt {
 
 /// Weighted sums over served calls.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Usual {
+pub(crate) struct UsageStats {
     calls: f64,
     /// The input tokens, output tokens and cost that were expected without knowledge of these calls. `charged` has the
     /// actual values.
@@ -72,7 +72,7 @@ pub(crate) struct Usual {
 
 /// The uncertainty of the estimated usage of a request that was never served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Leeway {
+pub struct ErrorMargin {
     /// The uncertainty of the number of output tokens.
     pub output_tokens: u64,
     /// The cost of those output tokens.
@@ -84,7 +84,7 @@ pub struct Leeway {
 /// The assumption that a run makes about uncertain values, which are the estimated responses and the time for which
 /// permits are held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Guesses {
+pub enum EstimateBias {
     /// The estimates are used unchanged.
     #[default]
     Likely,
@@ -94,9 +94,9 @@ pub enum Guesses {
     Longer,
 }
 
-impl Guesses {
+impl EstimateBias {
     /// Returns the usage and duration of a request under this assumption.
-    pub(crate) fn of(self, used: Spend, took_us: u64, leeway: Leeway) -> (Spend, u64) {
+    pub(crate) fn apply(self, used: Spend, took_us: u64, leeway: ErrorMargin) -> (Spend, u64) {
         let moved = match self {
             Self::Likely => return (used, took_us),
             Self::Shorter => u64::saturating_sub,
@@ -108,7 +108,7 @@ impl Guesses {
             cost_nano_usd: moved(used.cost_nano_usd, leeway.cost_nano_usd),
             ..used
         };
-        (used, moved(took_us, leeway.took_us + took_us / TIME_PARTS))
+        (used, moved(took_us, leeway.took_us + took_us / DURATION_ERROR_DIVISOR))
     }
 
     /// Returns the duration of a leader round under this assumption. With different limits, the leader's load differs
@@ -122,37 +122,37 @@ impl Guesses {
     }
 }
 
-impl Default for ByPrompt {
+impl Default for PromptSizeStats {
     fn default() -> Self {
         Self { sums: vec![[0.0; 3]; CLASSES + 1], lately: [0.0; 2] }
     }
 }
 
-impl ByPrompt {
-    fn class(size: &Size) -> usize {
+impl PromptSizeStats {
+    fn class(size: &RequestSize) -> usize {
         (((size.prompt_tokens.max(1) as f64).log2() * 4.0) as usize).min(CLASSES - 1)
     }
 
     /// Updates the statistics with a call from a stream whose responses are `own` times as long as those of other
     /// streams.
-    pub(crate) fn note(&mut self, size: &Size, own: f64, called: &Called) {
+    pub(crate) fn record(&mut self, size: &RequestSize, own: f64, called: &CallDetails) {
         let reserved = size.reserved.output_tokens as f64 * own;
         let used = called.charged.output_tokens as f64;
-        let expected = reserved * self.of_class(size);
+        let expected = reserved * self.class_share(size);
         for place in [Self::class(size), CLASSES] {
             let sums = self.sums[place].iter_mut().zip([1.0, reserved, used]);
-            sums.for_each(|(sum, more)| *sum = *sum * KEPT_OF_CLASS + more);
+            sums.for_each(|(sum, more)| *sum = *sum * CLASS_DECAY + more);
         }
         let lately = self.lately.iter_mut().zip([expected, used]);
-        lately.for_each(|(sum, more)| *sum = *sum * KEPT_LATELY + more);
+        lately.for_each(|(sum, more)| *sum = *sum * MODEL_DECAY + more);
     }
 
     /// Returns the fraction of the reserved output tokens that responses to prompts of this size use.
-    pub(crate) fn share(&self, size: &Size) -> f64 {
-        self.of_class(size) * self.drift()
+    pub(crate) fn share(&self, size: &RequestSize) -> f64 {
+        self.class_share(size) * self.drift()
     }
 
-    fn of_class(&self, size: &Size) -> f64 {
+    fn class_share(&self, size: &RequestSize) -> f64 {
         let [calls, reserved, used] = self.sums[Self::class(size)];
         let [_, all_reserved, all_used] = self.sums[CLASSES];
         if all_reserved == 0.0 || all_used == 0.0 {
@@ -170,9 +170,9 @@ impl ByPrompt {
     }
 }
 
-impl Asked {
+impl RequestFeatures {
     fn tokens(&self) -> [f64; 2] {
-        let [prompt, output] = halves(self.size.reserved);
+        let [prompt, output] = split_tokens(self.size.reserved);
         [prompt, output * self.share]
     }
 
@@ -184,17 +184,18 @@ impl Asked {
     }
 }
 
-impl Usual {
-    pub(crate) fn note(&mut self, asked: &Asked, called: &Called) {
-        let [prompt, output] = halves(called.charged);
+impl UsageStats {
+    pub(crate) fn record(&mut self, asked: &RequestFeatures, called: &CallDetails) {
+        let [prompt, output] = split_tokens(called.charged);
         let took = called.took_us as f64;
         let [asked_prompt, asked_output] = asked.tokens();
         let expected = [asked_prompt, asked_output, asked.cost([prompt, output])];
         let charged = [prompt, output, called.charged.cost_nano_usd as f64];
-        let add = |sum: &mut f64, more: f64| *sum = *sum * KEPT + more;
+        let add = |sum: &mut f64, more: f64| *sum = *sum * STREAM_DECAY + more;
         self.expected.iter_mut().zip(expected).for_each(|(sum, more)| add(sum, more));
         self.charged.iter_mut().zip(charged).for_each(|(sum, more)| add(sum, more));
-        self.scatter = self.scatter * KEPT * KEPT + (output - asked_output * self.length()).powi(2);
+        self.scatter =
+            self.scatter * STREAM_DECAY * STREAM_DECAY + (output - asked_output * self.relative_length()).powi(2);
         add(&mut self.calls, 1.0);
         add(&mut self.took, took);
         add(&mut self.output_squared, output * output);
@@ -202,7 +203,7 @@ impl Usual {
     }
 
     /// Returns the length of these responses relative to other responses to similar prompts.
-    pub(crate) fn length(&self) -> f64 {
+    pub(crate) fn relative_length(&self) -> f64 {
         if self.expected[1] > 0.0 { self.charged[1] / self.expected[1] } else { 1.0 }
     }
 
@@ -210,24 +211,24 @@ impl Usual {
     /// length in `all`.
     ///
     /// Source: James and Stein, "Estimation with quadratic loss", 1961.
-    pub(crate) fn without_chance(&self, all: &Self) -> f64 {
-        let own = self.length();
-        let difference = self.length() - all.length();
+    pub(crate) fn shrinkage_factor(&self, all: &Self) -> f64 {
+        let own = self.relative_length();
+        let difference = self.relative_length() - all.relative_length();
         if own == 0.0 || difference == 0.0 || self.expected[1] == 0.0 {
             return 1.0;
         }
-        let by_chance = (CHANCE * self.scatter / (self.expected[1] * difference).powi(2)).min(1.0);
+        let by_chance = (NOISE_FACTOR * self.scatter / (self.expected[1] * difference).powi(2)).min(1.0);
         1.0 - by_chance * difference / own
     }
 
     /// Returns whether the weighted number of observed calls is at least `calls`.
-    pub(crate) fn knows(&self, calls: f64) -> bool {
+    pub(crate) fn has_samples(&self, calls: f64) -> bool {
         self.calls >= calls
     }
 
     /// Estimates the usage and duration of a request. If no call has been observed, the estimate is everything that the
     /// request asked for.
-    pub(crate) fn guess(&self, asked: &Asked) -> (Spend, u64) {
+    pub(crate) fn estimate(&self, asked: &RequestFeatures) -> (Spend, u64) {
         let like = |at: usize, own: f64| {
             if self.expected[at] > 0.0 { own * self.charged[at] / self.expected[at] } else { own }
         };
@@ -240,23 +241,23 @@ impl Usual {
             extra_tokens: asked.size.prompt_tokens.saturating_sub(own[0] as u64),
             cost_nano_usd: like(2, asked.cost([prompt, output])).round() as u64,
         };
-        (used, self.took_us(output))
+        (used, self.duration_us(output))
     }
 
     /// Returns the uncertainty of the estimate for a request.
-    pub(crate) fn leeway(&self, asked: &Asked) -> Leeway {
-        let [(likely, likely_us), (longer, longer_us)] =
-            [1.0, 1.0 + LEEWAY].map(|times| self.guess(&Asked { share: asked.share * times, ..*asked }));
-        Leeway {
+    pub(crate) fn error_margin(&self, asked: &RequestFeatures) -> ErrorMargin {
+        let [(likely, likely_us), (longer, longer_us)] = [1.0, 1.0 + SYSTEMATIC_ERROR]
+            .map(|times| self.estimate(&RequestFeatures { share: asked.share * times, ..*asked }));
+        ErrorMargin {
             output_tokens: longer.output_tokens.saturating_sub(likely.output_tokens),
             cost_nano_usd: longer.cost_nano_usd.saturating_sub(likely.cost_nano_usd),
             took_us: longer_us.saturating_sub(likely_us),
         }
     }
 
-    fn took_us(&self, output: f64) -> u64 {
+    fn duration_us(&self, output: f64) -> u64 {
         if self.calls == 0.0 {
-            return BLIND_US;
+            return DEFAULT_DURATION_US;
         }
         let mean_output = self.charged[1] / self.calls;
         let mean_took = self.took / self.calls;
@@ -269,7 +270,7 @@ impl Usual {
 }
 
 /// Returns the numbers of input tokens and output tokens.
-fn halves(amounts: Amounts) -> [f64; 2] {
+fn split_tokens(amounts: Amounts) -> [f64; 2] {
     [amounts.tokens.saturating_sub(amounts.output_tokens), amounts.output_tokens].map(|tokens| tokens as f64)
 }
 
@@ -281,34 +282,37 @@ mod tests {
         Amounts { tokens: prompt + output_tokens, output_tokens, extra_tokens: 0, cost_nano_usd }
     }
 
-    fn asked(prompt_tokens: u64, cap: u64) -> Asked {
-        let size = Size { prompt_tokens, reserved: amounts(prompt_tokens, cap, 0), ..Size::default() };
-        Asked { size, price: Some([2_000, 10_000]), share: 1.0 }
+    fn asked(prompt_tokens: u64, cap: u64) -> RequestFeatures {
+        let size = RequestSize { prompt_tokens, reserved: amounts(prompt_tokens, cap, 0), ..RequestSize::default() };
+        RequestFeatures { size, price: Some([2_000, 10_000]), share: 1.0 }
     }
 
     #[test]
     fn output_length_and_time_per_token_are_estimated_from_similar_requests() {
-        let mut usual = Usual::default();
-        assert_eq!(usual.guess(&asked(10, 20)), (amounts(10, 20, 220).into(), BLIND_US));
+        let mut usual = UsageStats::default();
+        assert_eq!(usual.estimate(&asked(10, 20)), (amounts(10, 20, 220).into(), DEFAULT_DURATION_US));
         for cap in [100, 400, 1_000, 200] {
             // The input is charged at half price, as if it were cached.
             let charged = amounts(110, cap / 2, 110 + 5 * cap / 2);
-            usual.note(&asked(100, cap), &Called { charged, took_us: 300_000 + cap * 5_000, ..Called::default() });
+            usual.record(
+                &asked(100, cap),
+                &CallDetails { charged, took_us: 300_000 + cap * 5_000, ..CallDetails::default() },
+            );
         }
-        let (used, took_us) = usual.guess(&asked(1_000, 2_000));
+        let (used, took_us) = usual.estimate(&asked(1_000, 2_000));
         assert_eq!(used, amounts(1_100, 1_000, 6_100).into());
         assert!(took_us.abs_diff(10_300_000) < 10, "{took_us}");
-        let leeway = usual.leeway(&asked(1_000, 2_000));
+        let leeway = usual.error_margin(&asked(1_000, 2_000));
         assert_eq!((leeway.output_tokens, leeway.cost_nano_usd, leeway.took_us.div_ceil(1_000)), (50, 250, 500));
-        assert_eq!(Guesses::Shorter.of(used, took_us, leeway).0, amounts(1_100, 950, 5_850).into());
+        assert_eq!(EstimateBias::Shorter.apply(used, took_us, leeway).0, amounts(1_100, 950, 5_850).into());
     }
 
     #[test]
     fn long_prompts_with_short_outputs_are_distinguished_from_the_reverse() {
-        let mut by_prompt = ByPrompt::default();
+        let mut by_prompt = PromptSizeStats::default();
         for (prompt, output) in [(100, 300), (4_000, 100)].repeat(1_000) {
-            let called = Called { charged: amounts(prompt, output, 0), ..Called::default() };
-            by_prompt.note(&asked(prompt, 1_000).size, 1.0, &called);
+            let called = CallDetails { charged: amounts(prompt, output, 0), ..CallDetails::default() };
+            by_prompt.record(&asked(prompt, 1_000).size, 1.0, &called);
         }
         let lengths = [100, 4_000, 700].map(|prompt| (by_prompt.share(&asked(prompt, 1_000).size) * 100.0).round());
         assert_eq!(lengths, [30.0, 10.0, 20.0]);

@@ -2,7 +2,7 @@
 //! difference has no explanation in `model_limits.toml`.
 
 use dialects::Wire;
-use dialects::models::{OPENAI, Profile};
+use dialects::models::{OPENAI_HOST, Profile};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ const MODELS_MIN: usize = 100;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Explanations {
-    known: Vec<Known>,
+    known: Vec<KnownDifference>,
 }
 
 /// An explained difference. It applies only to these figures, so a change on either side is reported again.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Known {
+struct KnownDifference {
     /// Names in the catalog. A final `*` matches any suffix.
     models: Vec<String>,
     /// The limit and both figures. If omitted, the entry explains why the table has no limits for the models.
@@ -45,7 +45,7 @@ enum Limit {
     Output,
 }
 
-impl Known {
+impl KnownDifference {
     fn explains(&self, model: &str, difference: Difference) -> bool {
         let matches = |name: &String| name.strip_suffix('*').map_or(name == model, |start| model.starts_with(start));
         self.models.iter().any(matches) && self.difference.map_or(difference.table.is_none(), |own| own == difference)
@@ -57,14 +57,14 @@ fn profile(name: &str, entry: &Value) -> Option<Profile> {
     let provider = entry["litellm_provider"].as_str()?;
     let is_chat = matches!(entry["mode"].as_str()?, "chat" | "responses");
     match provider {
-        "openai" if is_chat => Some(Profile::of(Wire::Chat, Some(OPENAI), name)),
+        "openai" if is_chat => Some(Profile::lookup(Wire::Chat, Some(OPENAI_HOST), name)),
         "gemini" if is_chat || entry["mode"] == "image_generation" && name.contains("gemini-") => {
-            Some(Profile::of(Wire::Gemini, None, name))
+            Some(Profile::lookup(Wire::Gemini, None, name))
         }
         _ if is_chat
             && (provider == "anthropic" || name.starts_with("anthropic.") || name.starts_with("vertex_ai/claude")) =>
         {
-            Some(Profile::of(Wire::Anthropic, None, name))
+            Some(Profile::lookup(Wire::Anthropic, None, name))
         }
         _ => None,
     }

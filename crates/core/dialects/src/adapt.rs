@@ -4,9 +4,9 @@
 //! that is only a hint is omitted and reported. A feature that the client depends on causes the request to be rejected.
 
 use crate::Family;
-use crate::chat::{Block, Choice, Event, Format, Part, Request, Role, Stop, Tool, ToolUse, Turn};
+use crate::chat::{Block, Event, Format, Part, Request, Role, StopReason, Tool, ToolChoice, ToolUse, Turn};
 use crate::error::Error;
-use crate::models::{Profile, Sampled};
+use crate::models::{Profile, SamplingSupport};
 use crate::{cache_breakpoints, part_repair, schema, signatures};
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
@@ -17,18 +17,18 @@ use std::collections::HashSet;
 const STOP_BYTES_MAX: usize = 1_024;
 
 /// The instruction that requests JSON output from a model that has no JSON mode.
-const IN_JSON: &str = "Answer with one JSON object and nothing else.";
+const JSON_INSTRUCTION: &str = "Answer with one JSON object and nothing else.";
 
 /// The user message that follows a trailing assistant message if the model does not support prefill.
-const GO_ON: &str =
+const CONTINUE_PROMPT: &str =
     "<system-reminder>\nGo on right where your last message ends, and repeat nothing of it.\n</system-reminder>";
 
 /// The placeholder for a tool result that contained only images or documents, which are moved after the result.
-const PICTURES_FOLLOW: &str = "See the attachment below.";
+const ATTACHMENT_PLACEHOLDER: &str = "See the attachment below.";
 
 /// The rewrites that were applied to a request and must be reversed in the response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Turned {
+pub struct Rewrites {
     /// The renamed tools, as pairs of the upstream name and the client's name.
     names: Vec<(String, String)>,
     /// The provider that signs the reasoning and the client's API family, if the two use different signatures.
@@ -39,14 +39,14 @@ pub struct Turned {
     pub(crate) stop_words: Vec<String>,
 }
 
-impl Turned {
+impl Rewrites {
     /// Returns whether there are no rewrites to reverse.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// Reverses the rewrites in a response event, so that the event matches the client's request.
-    pub(crate) fn back(&self, event: &mut Event, seed: &str) {
+    pub(crate) fn revert(&self, event: &mut Event, seed: &str) {
         match event {
             Event::Open(Block::Tool { name, .. }) => {
                 if let Some((_, own)) = self.names.iter().find(|(short, _)| short == name) {
@@ -60,10 +60,10 @@ impl Turned {
             }
             Event::Signature(seal) | Event::Open(Block::Redacted(seal)) => {
                 if let Some((vendor, client)) = self.sealed_by {
-                    *seal = signatures::named(vendor, seal, client);
+                    *seal = signatures::tag_signature(vendor, seal, client);
                 }
             }
-            Event::Stop(stop @ Stop::End) if self.forced.is_some() => *stop = Stop::Tool,
+            Event::Stop(stop @ StopReason::End) if self.forced.is_some() => *stop = StopReason::Tool,
             _ => {}
         }
     }
@@ -71,9 +71,9 @@ impl Turned {
 
 /// The result of adapting a request to its model.
 #[derive(Debug, Default)]
-pub(crate) struct Fitted {
+pub(crate) struct Adaptation {
     /// The rewrites to reverse in the response.
-    pub(crate) turned: Turned,
+    pub(crate) turned: Rewrites,
     /// The names of the omitted fields. `changed` lists the fields that were changed irreversibly.
     pub(crate) left_out: Vec<Cow<'static, str>>,
     pub(crate) changed: Vec<&'static str>,
@@ -83,22 +83,26 @@ pub(crate) struct Fitted {
 ///
 /// # Errors
 /// Returns an error that names the feature if the client depends on one that the model does not support.
-pub(crate) fn fit(request: &mut Request, (from, to): (Family, Family), profile: Profile) -> Result<Fitted, Error> {
+pub(crate) fn adapt_request(
+    request: &mut Request,
+    (from, to): (Family, Family),
+    profile: Profile,
+) -> Result<Adaptation, Error> {
     let mut left_out = std::mem::take(&mut request.left_out);
     let mut changed = Vec::new();
-    if part_repair::mend(request, profile) {
+    if part_repair::repair(request, profile) {
         changed.push("messages");
     }
-    let mut turned = Turned { sealed_by: (from != to).then(|| (to.vendor().name, from)), ..Turned::default() };
-    signatures::fit(request, from, to);
+    let mut turned = Rewrites { sealed_by: (from != to).then(|| (to.vendor().name, from)), ..Rewrites::default() };
+    signatures::adapt(request, from, to);
     cache_breakpoints::limit(request, to);
-    sampling(request, profile, &mut left_out);
+    adapt_sampling(request, profile, &mut left_out);
     if !profile.model.verbosity && request.verbosity.take().is_some_and(|word| word != "medium") {
         left_out.push("verbosity".into());
     }
-    force(request, profile, &mut turned, &mut left_out);
-    if !profile.model.prefill && request.turns.last().is_some_and(is_unfinished) {
-        request.say(Role::User, Part::Text(GO_ON.into()));
+    emulate_forced_tool(request, profile, &mut turned, &mut left_out);
+    if !profile.model.prefill && request.turns.last().is_some_and(is_prefill) {
+        request.push_part(Role::User, Part::Text(CONTINUE_PROMPT.into()));
     }
     if request.parallel == Some(false) && !profile.vendor.one_call && !request.tools.is_empty() {
         request.parallel = None;
@@ -106,15 +110,15 @@ pub(crate) fn fit(request: &mut Request, (from, to): (Family, Family), profile: 
     }
     if request.format == Format::Json && !profile.vendor.json_mode {
         request.format = Format::Text;
-        say_first(request, IN_JSON);
+        add_system_text(request, JSON_INSTRUCTION);
     }
     if !profile.vendor.later_system {
-        system_first(request);
+        demote_late_system_turns(request);
     }
     if !profile.vendor.pictures_in_results {
-        request.turns.iter_mut().for_each(|turn| show_pictures(&mut turn.parts));
+        request.turns.iter_mut().for_each(|turn| hoist_result_media(&mut turn.parts));
     }
-    rename(request, profile.vendor.tool_name_max, &mut turned);
+    rename_tools(request, profile.vendor.tool_name_max, &mut turned);
     if profile.vendor.call_id_max > 0 {
         rename_calls(request, profile.vendor.call_id_max);
     }
@@ -133,12 +137,12 @@ pub(crate) fn fit(request: &mut Request, (from, to): (Family, Family), profile: 
     // Readers list a field once for each omitted element, and the list becomes a response header.
     let mut listed = HashSet::new();
     left_out.retain(|field| listed.insert(field.clone()));
-    Ok(Fitted { turned, left_out, changed })
+    Ok(Adaptation { turned, left_out, changed })
 }
 
 /// Removes sampling parameters that the model does not support. A parameter set to its default is not reported as
 /// omitted.
-fn sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'static, str>>) {
+fn adapt_sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'static, str>>) {
     let s = &mut request.sampling;
     let vendor = profile.vendor;
     let taken = profile.model.sampling;
@@ -150,11 +154,11 @@ fn sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'sta
     };
     drop("presence_penalty", &mut s.presence_penalty, 0.0, has_penalties);
     drop("frequency_penalty", &mut s.frequency_penalty, 0.0, has_penalties);
-    drop("temperature", &mut s.temperature, 1.0, taken != Sampled::None);
-    let has_top_p = taken == Sampled::Both || taken == Sampled::One && s.temperature.is_none();
+    drop("temperature", &mut s.temperature, 1.0, taken != SamplingSupport::None);
+    let has_top_p = taken == SamplingSupport::Both || taken == SamplingSupport::One && s.temperature.is_none();
     drop("top_p", &mut s.top_p, 1.0, has_top_p);
     for (name, value, is_taken) in
-        [("seed", &mut s.seed, vendor.seed), ("top_k", &mut s.top_k, vendor.top_k && taken != Sampled::None)]
+        [("seed", &mut s.seed, vendor.seed), ("top_k", &mut s.top_k, vendor.top_k && taken != SamplingSupport::None)]
     {
         if !is_taken && value.take().is_some() {
             left_out.push(name.into());
@@ -167,8 +171,13 @@ fn sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'sta
 ///
 /// If only one tool qualifies, the model generates its arguments as structured output. If several qualify, the model is
 /// instructed to call one of them.
-fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out: &mut Vec<Cow<'static, str>>) {
-    let Some(Choice::Any(names)) = &request.choice else { return };
+fn emulate_forced_tool(
+    request: &mut Request,
+    profile: Profile,
+    turned: &mut Rewrites,
+    left_out: &mut Vec<Cow<'static, str>>,
+) {
+    let Some(ToolChoice::Any(names)) = &request.choice else { return };
     if profile.model.forced_tools || request.tools.is_empty() {
         return;
     }
@@ -178,8 +187,8 @@ fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out:
         let of_these = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
         let wish = format!("<system-reminder>\nAnswer with a call of one of your tools{of_these}.\n</system-reminder>");
         // Append the instruction at the end so that the preceding prompt can still be read from the cache.
-        request.say(Role::User, Part::Text(wish.into()));
-        request.choice = Some(Choice::Auto);
+        request.push_part(Role::User, Part::Text(wish.into()));
+        request.choice = Some(ToolChoice::Auto);
         left_out.push("tool_choice".into());
         return;
     };
@@ -190,11 +199,11 @@ fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out:
 }
 
 /// Returns whether `turn` is an assistant turn without tool calls, which the model could continue.
-fn is_unfinished(turn: &Turn) -> bool {
+fn is_prefill(turn: &Turn) -> bool {
     turn.role == Role::Assistant && !turn.parts.iter().any(|part| matches!(part, Part::ToolUse(_)))
 }
 
-fn say_first(request: &mut Request, text: &str) {
+fn add_system_text(request: &mut Request, text: &str) {
     let part = Part::Text(text.into());
     match request.turns.first_mut() {
         Some(first) if first.role == Role::System => first.parts.push(part),
@@ -204,7 +213,7 @@ fn say_first(request: &mut Request, text: &str) {
 
 /// Converts later system messages to user content at the same position. This keeps the prompt prefix stable across
 /// turns, which provider caches rely on.
-fn system_first(request: &mut Request) {
+fn demote_late_system_turns(request: &mut Request) {
     let turns = std::mem::take(&mut request.turns);
     let mut began = false;
     for turn in turns {
@@ -212,24 +221,24 @@ fn system_first(request: &mut Request) {
         for part in turn.parts {
             match part {
                 Part::Text(text) if began && turn.role == Role::System => {
-                    let reminder = format!("<system-reminder>\n{}\n</system-reminder>", text.said());
-                    request.say(Role::User, Part::Text(reminder.into()));
+                    let reminder = format!("<system-reminder>\n{}\n</system-reminder>", text.decode());
+                    request.push_part(Role::User, Part::Text(reminder.into()));
                 }
-                part => request.say(turn.role, part),
+                part => request.push_part(turn.role, part),
             }
         }
     }
 }
 
 /// Moves media out of tool results and inserts it after the last tool result.
-fn show_pictures(parts: &mut Vec<Part>) {
+fn hoist_result_media(parts: &mut Vec<Part>) {
     let mut images = Vec::new();
     for part in parts.iter_mut() {
         let Part::ToolResult { parts, .. } = part else { continue };
         let (media, mut rest): (Vec<Part>, Vec<Part>) =
             std::mem::take(parts).into_iter().partition(|part| matches!(part, Part::Media(_)));
         if rest.is_empty() && !media.is_empty() {
-            rest.push(Part::Text(PICTURES_FOLLOW.into()));
+            rest.push(Part::Text(ATTACHMENT_PLACEHOLDER.into()));
         }
         *parts = rest;
         images.extend(media);
@@ -239,18 +248,18 @@ fn show_pictures(parts: &mut Vec<Part>) {
 }
 
 /// Renames tools whose names the provider would reject. The new names are the same in every turn.
-fn rename(request: &mut Request, most: usize, turned: &mut Turned) {
+fn rename_tools(request: &mut Request, most: usize, turned: &mut Rewrites) {
     for tool in &mut request.tools {
-        if let Some(short) = shorter(&tool.name, most) {
+        if let Some(short) = sanitize_name(&tool.name, most) {
             turned.names.push((short.clone(), std::mem::replace(&mut tool.name, short)));
         }
     }
     let rename = |name: &mut String| {
-        if let Some(short) = shorter(name, most) {
+        if let Some(short) = sanitize_name(name, most) {
             *name = short;
         }
     };
-    if let Some(Choice::Any(names)) = &mut request.choice {
+    if let Some(ToolChoice::Any(names)) = &mut request.choice {
         names.iter_mut().for_each(rename);
     }
     for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
@@ -265,7 +274,7 @@ fn rename(request: &mut Request, most: usize, turned: &mut Turned) {
 fn rename_calls(request: &mut Request, most: usize) {
     for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
         if let Part::ToolUse(ToolUse { id, .. }) | Part::ToolResult { id, .. } = part
-            && let Some(short) = shorter(id, most)
+            && let Some(short) = sanitize_name(id, most)
         {
             *id = short;
         }
@@ -274,12 +283,12 @@ fn rename_calls(request: &mut Request, most: usize) {
 
 /// Returns a replacement for a name that the provider would reject, or `None` if the name is valid. The replacement is
 /// a prefix of the name plus a hash that keeps it unique.
-pub(crate) fn shorter(name: &str, most: usize) -> Option<String> {
-    const HASH: usize = 8;
+pub(crate) fn sanitize_name(name: &str, most: usize) -> Option<String> {
+    const HASH_LEN: usize = 8;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     if name.len() <= most && name.chars().all(is_plain) {
         return None;
     }
-    let start: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).take(most - HASH - 1).collect();
-    Some(format!("{start}_{}", &hex::encode(Sha256::digest(name))[..HASH]))
+    let start: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).take(most - HASH_LEN - 1).collect();
+    Some(format!("{start}_{}", &hex::encode(Sha256::digest(name))[..HASH_LEN]))
 }

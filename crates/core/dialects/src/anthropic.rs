@@ -8,28 +8,28 @@ mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::request_outline::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, FieldNames, RequestOutline, TopField};
 use crate::error::Error;
 
-struct Messages;
+struct MessagesFields;
 
-impl Names for Messages {
+impl FieldNames for MessagesFields {
     const PROMPT: &'static str = "messages";
 
-    fn named(name: &str) -> Option<Top> {
+    fn classify(name: &str) -> Option<TopField> {
         Some(match name {
-            "model" => Top::Model,
-            "messages" => Top::Prompt("messages"),
-            "system" => Top::Prompt("system"),
-            "stream" => Top::Stream,
-            "max_tokens" => Top::Cap("max_tokens"),
-            "tools" => Top::Schema("tools"),
-            "output_config" => Top::Schema("output_config"),
-            "speed" => Top::Other("speed"),
-            "inference_geo" => Top::Other("inference_geo"),
-            "mcp_servers" => Top::Other("mcp_servers"),
-            "metadata" => Top::Other("metadata"),
-            "thinking" => Top::Other("thinking"),
+            "model" => TopField::Model,
+            "messages" => TopField::Prompt("messages"),
+            "system" => TopField::Prompt("system"),
+            "stream" => TopField::Stream,
+            "max_tokens" => TopField::Cap("max_tokens"),
+            "tools" => TopField::Schema("tools"),
+            "output_config" => TopField::Schema("output_config"),
+            "speed" => TopField::Other("speed"),
+            "inference_geo" => TopField::Other("inference_geo"),
+            "mcp_servers" => TopField::Other("mcp_servers"),
+            "metadata" => TopField::Other("metadata"),
+            "thinking" => TopField::Other("thinking"),
             _ => return None,
         })
     }
@@ -39,8 +39,8 @@ impl Names for Messages {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    let asked = head_to_count(body)?;
+pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
+    let asked = parse_count_outline(body)?;
     if asked.head.output_max.is_none() {
         return Err(Error::invalid("max_tokens", "Missing required parameter: 'max_tokens'."));
     }
@@ -51,6 +51,6 @@ pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub fn head_to_count(body: &[u8]) -> Result<RequestOutline, Error> {
-    request_outline::read::<Messages>(Wire::Anthropic, body)
+pub fn parse_count_outline(body: &[u8]) -> Result<RequestOutline, Error> {
+    request_outline::read::<MessagesFields>(Wire::Anthropic, body)
 }

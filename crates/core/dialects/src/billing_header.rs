@@ -10,29 +10,30 @@ use crate::json_writer::object_text;
 use memchr::memmem::Finder;
 use std::sync::LazyLock;
 
-const START: &str = "x-anthropic-billing-header:";
+const PREFIX: &str = "x-anthropic-billing-header:";
 
 /// Removes the billing header line from a parsed request.
-pub(crate) fn take_out(request: &mut Request) {
+pub(crate) fn remove(request: &mut Request) {
     for turn in request.turns.iter_mut().filter(|turn| turn.role == Role::System) {
-        turn.parts.retain(|part| !matches!(part, Part::Text(text) if is_started(text.written())));
+        turn.parts.retain(|part| !matches!(part, Part::Text(text) if has_prefix(text.as_json())));
     }
     request.turns.retain(|turn| turn.role != Role::System || !turn.parts.is_empty());
 }
 
 /// Returns whether a passthrough request body may contain the billing header line.
-pub(crate) fn may_have(body: &[u8]) -> bool {
-    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(START));
+pub(crate) fn may_be_present(body: &[u8]) -> bool {
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PREFIX));
     FINDER.find(body).is_some()
 }
 
 /// Returns a passthrough request body without the billing header line, or `None` if the body has no such line.
-pub(crate) fn without(body: &[u8]) -> Option<Vec<u8>> {
-    if !may_have(body) {
+pub(crate) fn strip_from_body(body: &[u8]) -> Option<Vec<u8>> {
+    if !may_be_present(body) {
         return None;
     }
-    let Members(members) = Members::of_body(body)?;
-    let is_line = |raw: &str| Fields::of("", raw).ok().and_then(|mut part| part.take("text")).is_some_and(is_started);
+    let Members(members) = Members::from_body(body)?;
+    let is_line =
+        |raw: &str| Fields::parse("", raw).ok().and_then(|mut part| part.take("text")).is_some_and(has_prefix);
     let written = object_text(|o| {
         for (name, raw) in &members {
             match elements("system", raw) {
@@ -47,6 +48,6 @@ pub(crate) fn without(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns whether a raw JSON string starts with the billing header prefix.
-fn is_started(raw: &str) -> bool {
-    raw.strip_prefix('"').is_some_and(|text| text.starts_with(START))
+fn has_prefix(raw: &str) -> bool {
+    raw.strip_prefix('"').is_some_and(|text| text.starts_with(PREFIX))
 }

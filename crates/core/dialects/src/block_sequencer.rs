@@ -7,21 +7,21 @@ use std::collections::VecDeque;
 
 /// The open block and the buffered blocks, keyed by the upstream's block index.
 #[derive(Debug, Default)]
-pub(crate) struct Lanes {
+pub(crate) struct BlockSequencer {
     open: Option<u64>,
-    waiting: VecDeque<Lane>,
+    waiting: VecDeque<BufferedBlock>,
 }
 
 #[derive(Debug)]
-struct Lane {
+struct BufferedBlock {
     key: u64,
     events: Vec<Event>,
     has_ended: bool,
 }
 
-impl Lanes {
+impl BlockSequencer {
     /// Returns the key of the open block, whose chunks are emitted immediately.
-    pub(crate) fn open(&self) -> Option<u64> {
+    pub(crate) fn open_key(&self) -> Option<u64> {
         self.open
     }
 
@@ -31,14 +31,14 @@ impl Lanes {
     }
 
     /// Returns whether a block has started and not yet ended.
-    pub(crate) fn knows(&self, key: u64) -> bool {
+    pub(crate) fn contains(&self, key: u64) -> bool {
         self.open == Some(key) || self.waiting.iter().any(|lane| lane.key == key && !lane.has_ended)
     }
 
     /// Starts a block. The block is buffered if another block is open.
-    pub(crate) fn begin(&mut self, key: u64, first: Event, out: &mut Vec<Event>) {
+    pub(crate) fn start(&mut self, key: u64, first: Event, out: &mut Vec<Event>) {
         if self.open.is_some() {
-            self.waiting.push_back(Lane { key, events: vec![first], has_ended: false });
+            self.waiting.push_back(BufferedBlock { key, events: vec![first], has_ended: false });
         } else {
             self.open = Some(key);
             out.push(first);
@@ -46,7 +46,7 @@ impl Lanes {
     }
 
     /// Adds an event to a block. Events for unknown blocks are dropped.
-    pub(crate) fn more(&mut self, key: u64, event: Event, out: &mut Vec<Event>) {
+    pub(crate) fn push(&mut self, key: u64, event: Event, out: &mut Vec<Event>) {
         if self.open == Some(key) {
             out.push(event);
         } else if let Some(lane) = self.waiting.iter_mut().find(|lane| lane.key == key && !lane.has_ended) {
@@ -81,19 +81,19 @@ mod tests {
     #[test]
     fn interleaved_chunks_produce_ordered_blocks() {
         let piece = |text: &str| Event::Delta(text.to_owned());
-        let mut lanes = Lanes::default();
+        let mut lanes = BlockSequencer::default();
         let mut out = Vec::new();
-        lanes.begin(0, piece("a"), &mut out);
-        lanes.begin(1, piece("b"), &mut out);
-        lanes.begin(2, piece("c"), &mut out);
-        lanes.more(1, piece("b"), &mut out);
+        lanes.start(0, piece("a"), &mut out);
+        lanes.start(1, piece("b"), &mut out);
+        lanes.start(2, piece("c"), &mut out);
+        lanes.push(1, piece("b"), &mut out);
         lanes.end(1, &mut out);
-        lanes.more(0, piece("a"), &mut out);
+        lanes.push(0, piece("a"), &mut out);
         assert_eq!(out, [piece("a"), piece("a")], "the first is told as it comes");
         lanes.end(0, &mut out);
-        assert_eq!((lanes.open(), lanes.has_waiting(), lanes.knows(1)), (Some(2), false, false));
-        lanes.more(2, piece("c"), &mut out);
-        lanes.more(7, piece("x"), &mut out);
+        assert_eq!((lanes.open_key(), lanes.has_waiting(), lanes.contains(1)), (Some(2), false, false));
+        lanes.push(2, piece("c"), &mut out);
+        lanes.push(7, piece("x"), &mut out);
         assert_eq!(out[2..], [piece("b"), piece("b"), piece("c"), piece("c")]);
     }
 }

@@ -7,25 +7,25 @@
 //! caching), so caching pays off from the second request.
 
 use crate::Family;
-use crate::chat::{Caching, Changes, Part, Request, Role, Text};
+use crate::chat::{Part, PromptCaching, Request, RequestChanges, Role, Text};
 use highway::HighwayHasher;
 use std::hash::{Hash, Hasher};
 
 /// The maximum number of cache breakpoints that Anthropic accepts.
-const MARKS_MAX: usize = 4;
+const BREAKPOINTS_MAX: usize = 4;
 
 /// The `cache_control` value that caches a prefix for five minutes after its last use.
-const SHORT: &str = r#"{"type":"ephemeral"}"#;
+const EPHEMERAL_CONTROL: &str = r#"{"type":"ephemeral"}"#;
 
 /// Removes the client's cache breakpoints that the provider would not accept. For Anthropic, keeps the first
 /// breakpoint, which covers the system prompt, and the last ones.
 pub(crate) fn limit(request: &mut Request, to: Family) {
-    let count = request.turns.iter().flat_map(|turn| &turn.parts).filter(|part| is_mark(part)).count();
+    let count = request.turns.iter().flat_map(|turn| &turn.parts).filter(|part| is_breakpoint(part)).count();
     let mut seen = 0;
     for turn in &mut request.turns {
         turn.parts.retain(|part| {
-            seen += usize::from(is_mark(part));
-            !is_mark(part) || to == Family::Anthropic && (seen == 1 || seen + MARKS_MAX > count + 1)
+            seen += usize::from(is_breakpoint(part));
+            !is_breakpoint(part) || to == Family::Anthropic && (seen == 1 || seen + BREAKPOINTS_MAX > count + 1)
         });
     }
 }
@@ -34,20 +34,20 @@ pub(crate) fn limit(request: &mut Request, to: Family) {
 ///
 /// The breakpoints follow the system prompt and, in a conversation, the last two user turns, so that the next request
 /// hits the entry that this request writes.
-pub(crate) fn keep(request: &mut Request, changes: Changes<'_>) {
-    if request.turns.iter().flat_map(|turn| &turn.parts).any(is_mark) {
+pub(crate) fn insert(request: &mut Request, changes: RequestChanges<'_>) {
+    if request.turns.iter().flat_map(|turn| &turn.parts).any(is_breakpoint) {
         return;
     }
     let is_conversation = request.turns.iter().any(|turn| turn.role == Role::Assistant);
     let (beginning, turns) = match changes.caching {
-        Caching::Off => return,
-        Caching::Always => (true, true),
-        Caching::Auto(beginnings) => {
-            let was_there = beginnings.was_there(beginning(request, changes.model));
+        PromptCaching::Off => return,
+        PromptCaching::Always => (true, true),
+        PromptCaching::Auto(beginnings) => {
+            let was_there = beginnings.check_and_record(prefix_hash(request, changes.model));
             (was_there || is_conversation, is_conversation)
         }
     };
-    let mark = || Part::Mark(SHORT.to_owned());
+    let mark = || Part::Mark(EPHEMERAL_CONTROL.to_owned());
     if beginning && let Some(turn) = request.turns.iter_mut().rfind(|turn| turn.role == Role::System) {
         turn.parts.push(mark());
     }
@@ -57,20 +57,20 @@ pub(crate) fn keep(request: &mut Request, changes: Changes<'_>) {
     }
 }
 
-fn is_mark(part: &Part) -> bool {
+fn is_breakpoint(part: &Part) -> bool {
     matches!(part, Part::Mark(_))
 }
 
 /// Hashes the prefix that requests from the same application share: the model, the tools and the system prompt.
-fn beginning(request: &Request, model: &str) -> u64 {
+fn prefix_hash(request: &Request, model: &str) -> u64 {
     let mut hash = HighwayHasher::default();
     model.hash(&mut hash);
     for tool in &request.tools {
-        (&tool.name, tool.description.as_ref().map(Text::written), &tool.schema).hash(&mut hash);
+        (&tool.name, tool.description.as_ref().map(Text::as_json), &tool.schema).hash(&mut hash);
     }
     for part in request.turns.iter().take_while(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts) {
         if let Part::Text(text) = part {
-            text.written().hash(&mut hash);
+            text.as_json().hash(&mut hash);
         }
     }
     hash.finish()

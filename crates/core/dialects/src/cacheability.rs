@@ -1,16 +1,16 @@
 //! Decides which requests may be served from the response cache and which responses may be stored. Doubtful cases are
 //! not cached.
 
-use crate::chat::{Block, Event, Keep, Stop};
+use crate::chat::{Block, Event, EventAction, StopReason};
 use crate::fields::Members;
 use crate::request_outline::RequestOutline;
-use crate::sse::{Judge, Scanner};
+use crate::sse::{EventInspector, Scanner};
 use crate::{Reader, Wire};
 use bytes::Bytes;
 use memchr::memmem;
 
 /// The top-level fields that let a model take actions or read server-side state.
-const NOT_OF_THE_REQUEST: [&str; 13] = [
+const STATEFUL_FIELDS: [&str; 13] = [
     "tools",
     "functions",
     "web_search_options",
@@ -28,7 +28,7 @@ const NOT_OF_THE_REQUEST: [&str; 13] = [
 
 /// The names, at any depth, that refer to external content. Text cannot contain these patterns, because its quotes are
 /// escaped.
-const ELSEWHERE: [&str; 7] = [
+const EXTERNAL_REFERENCES: [&str; 7] = [
     "\"file_id\"",
     "\"file_url\"",
     "\"file_uri\"",
@@ -39,30 +39,30 @@ const ELSEWHERE: [&str; 7] = [
 ];
 
 /// The fields whose value is either a URL or inline data.
-const ADDRESSES: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
+const URL_FIELDS: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
 
 /// Returns the reason that a response depends on more than the request itself, or `None` if it does not.
-pub fn depends_on(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
+pub fn uncacheable_reason(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
     if asked.kind.is_some_and(|kind| !kind.is_repeatable) {
         return Some("kind");
     }
     let Ok(Members(members)) = serde_json::from_slice(body) else { return Some("body") };
     let has = |name: &str| members.iter().any(|(known, raw)| known == name && !matches!(*raw, "null" | "[]" | "false"));
     let of_responses = (asked.wire == Wire::Responses).then_some("prompt");
-    let at_top = NOT_OF_THE_REQUEST.into_iter().chain(["store"]).chain(of_responses).find(|name| has(name));
+    let at_top = STATEFUL_FIELDS.into_iter().chain(["store"]).chain(of_responses).find(|name| has(name));
     let is_address = |name: &&str| {
         memmem::find_iter(body, name).any(|at| {
             let value = body[at + name.len()..].trim_ascii_start().strip_prefix(b":").map(<[u8]>::trim_ascii_start);
             value.is_some_and(|value| value.starts_with(b"\"") && !value.starts_with(b"\"data:"))
         })
     };
-    let names_file = ELSEWHERE.iter().any(|name| memmem::find(body, name.as_bytes()).is_some());
-    at_top.or((names_file || ADDRESSES.iter().any(is_address)).then_some("file"))
+    let names_file = EXTERNAL_REFERENCES.iter().any(|name| memmem::find(body, name.as_bytes()).is_some());
+    at_top.or((names_file || URL_FIELDS.iter().any(is_address)).then_some("file"))
 }
 
 /// The properties of a response as it was sent to the client.
 #[derive(Clone, Copy, Debug)]
-pub struct Given {
+pub struct SentResponse {
     /// The client's wire format.
     pub wire: Wire,
     /// Whether the response was streamed.
@@ -71,23 +71,23 @@ pub struct Given {
     pub is_shortened: bool,
 }
 
-impl Given {
+impl SentResponse {
     /// Returns whether the response completed normally: without an error or a tool call, not withheld, and not
     /// truncated by a lowered limit.
-    pub fn is_whole(&self, body: &Bytes) -> bool {
-        let mut seen = Seen { reader: Reader::new(self.wire, ""), events: Vec::new(), is_broken: false };
+    pub fn is_complete(&self, body: &Bytes) -> bool {
+        let mut seen = EventCollector { reader: Reader::new(self.wire, ""), events: Vec::new(), is_broken: false };
         let has_turns = !self.wire.is_embedding();
         if self.is_stream {
             let mut scanner = Scanner::new(usize::MAX);
             seen.is_broken |= scanner.push(body.clone(), &mut seen).is_err();
             scanner.finish(&mut seen);
         } else if has_turns {
-            seen.is_broken = seen.reader.answer(body, &mut seen.events).is_err();
+            seen.is_broken = seen.reader.parse_response(body, &mut seen.events).is_err();
         }
         let is_bad = |event: &Event| match event {
             Event::Failed(_) | Event::Open(Block::Tool { .. } | Block::Refusal) => true,
-            Event::Stop(Stop::End | Stop::Sequence(_)) => false,
-            Event::Stop(Stop::Length) => self.is_shortened,
+            Event::Stop(StopReason::End | StopReason::Sequence(_)) => false,
+            Event::Stop(StopReason::Length) => self.is_shortened,
             Event::Stop(_) => true,
             _ => false,
         };
@@ -96,17 +96,17 @@ impl Given {
     }
 }
 
-struct Seen {
+struct EventCollector {
     reader: Reader,
     events: Vec<Event>,
     is_broken: bool,
 }
 
-impl Judge for Seen {
-    fn judge(&mut self, data: &[u8]) -> Keep {
-        self.is_broken |= self.reader.event(data, &mut self.events).is_err();
+impl EventInspector for EventCollector {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
+        self.is_broken |= self.reader.parse_event(data, &mut self.events).is_err();
         self.events.retain(|event| !matches!(event, Event::Delta(_)));
-        Keep::All
+        EventAction::All
     }
 
     fn is_done(&self) -> bool {
@@ -131,8 +131,8 @@ mod tests {
             ("\"hi\"".to_owned(), r#","store":true"#, Some("store")),
         ] {
             let body = format!(r#"{{"model":"m","messages":[{{"role":"user","content":{content}}}]{more}}}"#);
-            let asked = Wire::head(&Route::of(Wire::Chat), body.as_bytes()).unwrap();
-            assert_eq!(depends_on(&asked, body.as_bytes()), expected, "{body}");
+            let asked = Wire::parse_outline(&Route::from_wire(Wire::Chat), body.as_bytes()).unwrap();
+            assert_eq!(uncacheable_reason(&asked, body.as_bytes()), expected, "{body}");
         }
     }
 
@@ -149,8 +149,8 @@ mod tests {
             (end("content_filter"), false, false),
             ("data: {\"error\":{\"message\":\"melted\"}}\n\n".to_owned(), false, false),
         ] {
-            let given = Given { wire: Wire::Chat, is_stream: true, is_shortened };
-            assert_eq!(given.is_whole(&format!("{words}{rest}data: [DONE]\n\n").into()), expected, "{rest}");
+            let given = SentResponse { wire: Wire::Chat, is_stream: true, is_shortened };
+            assert_eq!(given.is_complete(&format!("{words}{rest}data: [DONE]\n\n").into()), expected, "{rest}");
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The intermediate representation shared by all API formats. Each format converts to and from these types, and no
 //! format depends on another.
 //!
-//! If the client and the upstream use the same format, the gateway parses only the request's [`Head`] and observes the
-//! response ([`AnswerSummary`]). Everything else is forwarded as raw bytes. If the formats differ, the complete
+//! If the client and the upstream use the same format, the gateway parses only the request's [`RequestParams`] and observes the
+//! response ([`ResponseSummary`]). Everything else is forwarded as raw bytes. If the formats differ, the complete
 //! [`Request`] and every [`Event`] pass through these types.
 
 mod event;
@@ -12,24 +12,24 @@ mod text;
 mod usage;
 
 pub use crate::provider_tools::ToolKind;
-pub use event::{Answer, Block, BlockContent, Event, Failure, Stop, arguments};
+pub use event::{Block, BlockContent, Event, Failure, ModelResponse, StopReason, arguments};
 pub use items::{CacheState, ImageOption, ImageOptions, Item, ItemUnit, Modality};
 pub(crate) use request::{
-    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
-    Turn,
+    Effort, Format, Media, MediaKind, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolChoice,
+    ToolUse, Turn,
 };
 pub(crate) use text::Text;
-pub(crate) use usage::Extras;
+pub(crate) use usage::BillingExtras;
 pub(crate) use usage::model_name;
-pub use usage::{Basis, BilledAs, HostedCalls, MediaTokens, SubCall, Units, Usage};
+pub use usage::{BillingTier, HostedCalls, MediaTokens, SubCall, Units, Usage, UsageBasis};
 
-use crate::endpoints::Told;
+use crate::endpoints::ReportedUsage;
 use crate::models::Profile;
-use crate::tokens::{Meter, Piece};
+use crate::tokens::{Meter, TokenSource};
 
 /// The request parameters that the gateway needs, whether or not the request is translated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Head {
+pub struct RequestParams {
     /// The requested model.
     pub model: String,
     /// Whether the client requested a streaming response.
@@ -43,12 +43,12 @@ pub struct Head {
     /// The reasoning tokens that the client allows in addition to the output, used if no limit covers both.
     pub thinking: u64,
     /// The requested OpenAI service tier.
-    pub service: Service,
+    pub service: RequestedTier,
 }
 
 /// The values of OpenAI's `service_tier` that the gateway distinguishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Service {
+pub enum RequestedTier {
     /// The field is omitted, or is `auto`, `default` or any other value.
     #[default]
     Usual,
@@ -60,7 +60,7 @@ pub enum Service {
 
 /// The changes to apply to a client's request before it is sent upstream.
 #[derive(Clone, Copy, Debug)]
-pub struct Changes<'a> {
+pub struct RequestChanges<'a> {
     /// The upstream model name.
     pub model: &'a str,
     /// The output token limit per choice to add if the client set none. `None` if no limit was chosen.
@@ -70,35 +70,35 @@ pub struct Changes<'a> {
     /// The capabilities of the model.
     pub profile: Profile,
     /// The policy for Anthropic prompt caching.
-    pub caching: Caching<'a>,
+    pub caching: PromptCaching<'a>,
 }
 
 /// The policy that selects the prompts to cache at Anthropic when the client sets no cache breakpoints.
 #[derive(Clone, Copy, Debug, Default)]
-pub enum Caching<'a> {
+pub enum PromptCaching<'a> {
     /// Cache no prompts.
     #[default]
     Off,
     /// Cache prompts that are likely to be sent again: conversations from their second turn on, and recently seen
     /// prefixes.
-    Auto(&'a dyn Beginnings),
+    Auto(&'a dyn RecentPrefixes),
     /// Cache all prompts.
     Always,
 }
 
 /// A record of recently seen prompt prefixes.
-pub trait Beginnings: std::fmt::Debug {
+pub trait RecentPrefixes: std::fmt::Debug {
     /// Records a prefix hash and returns whether it was seen recently.
-    fn was_there(&self, hash: u64) -> bool;
+    fn check_and_record(&self, hash: u64) -> bool;
 }
 
 /// A summary of the response observed so far.
 #[derive(Debug)]
-pub struct AnswerSummary {
+pub struct ResponseSummary {
     /// The last usage that the upstream reported.
     pub usage: Option<Usage>,
     /// The usage reported by an endpoint other than chat and embeddings.
-    pub told: Told,
+    pub told: ReportedUsage,
     /// Whether a choice has reported a finish reason.
     pub finished: bool,
     /// Whether the end-of-stream marker has arrived.
@@ -106,33 +106,33 @@ pub struct AnswerSummary {
     /// The gateway's own count of output tokens.
     pub written: Meter,
     /// The billing details other than tokens.
-    pub(crate) extras: Extras,
+    pub(crate) extras: BillingExtras,
     /// Provider-run tools that the stream has announced.
     tools_started: HostedCalls,
     /// The size of the stream's audio chunks, in bytes of base64.
     pub(crate) audio_bytes: u64,
 }
 
-impl AnswerSummary {
+impl ResponseSummary {
     /// Creates an empty summary that counts output tokens with `written`.
     pub fn new(written: Meter) -> Self {
         Self {
             usage: None,
-            told: Told::default(),
+            told: ReportedUsage::default(),
             finished: false,
             done: false,
             written,
-            extras: Extras::default(),
+            extras: BillingExtras::default(),
             tools_started: HostedCalls::default(),
             audio_bytes: 0,
         }
     }
 
     /// Updates the summary with an event.
-    pub fn note(&mut self, event: &Event) {
+    pub fn record(&mut self, event: &Event) {
         match event {
-            Event::Open(Block::Tool { name, .. }) => self.written.gather(Piece::Text(name)),
-            Event::Delta(text) => self.written.gather(Piece::Text(text)),
+            Event::Open(Block::Tool { name, .. }) => self.written.add_buffered(TokenSource::Text(name)),
+            Event::Delta(text) => self.written.add_buffered(TokenSource::Text(text)),
             Event::Stop(_) => self.finished = true,
             Event::Usage(usage) => self.usage = Some(usage.clone()),
             Event::ProviderTool(tool) => self.tools_started.add(*tool),
@@ -146,10 +146,11 @@ impl AnswerSummary {
     /// `used_max` is the most tokens that the request can have used. It caps the gateway's count, which is only an
     /// estimate, because an upstream does not generate more than was requested.
     pub fn usage(&mut self, prompt_counted: u64, used_max: u64) -> Usage {
-        let counted = || Usage { prompt: prompt_counted, basis: Basis::Counted, ..Usage::default() };
-        let reported = self.usage.clone().map_or_else(counted, |usage| usage.bounded(prompt_counted, used_max));
+        let counted = || Usage { prompt: prompt_counted, basis: UsageBasis::Counted, ..Usage::default() };
+        let reported =
+            self.usage.clone().map_or_else(counted, |usage| usage.clamp_to_plausible(prompt_counted, used_max));
         let is_whole = self.usage.is_some() && (self.finished || self.done);
-        if is_whole || reported.basis == Basis::Implausible {
+        if is_whole || reported.basis == UsageBasis::Implausible {
             return reported;
         }
         // A client that disconnects before the final usage still pays for the tools that ran. Most streams use one container.
@@ -162,7 +163,7 @@ impl AnswerSummary {
         match written.min(used_max.saturating_sub(prompt_counted)) {
             written if written > reported.completion => {
                 let audio = MediaTokens { output: u32::try_from(audio).unwrap_or(u32::MAX), ..reported.audio };
-                Usage { completion: written, audio, basis: Basis::Counted, ..reported }
+                Usage { completion: written, audio, basis: UsageBasis::Counted, ..reported }
             }
             _ => reported,
         }
@@ -174,7 +175,7 @@ const AUDIO_BYTES_PER_TOKEN: u64 = 3_200;
 
 /// The action to take on a stream event before it reaches the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum EventAction {
     /// Forward the event unchanged.
     All,
     /// Drop the event, because the client did not request it.

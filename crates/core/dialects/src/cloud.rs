@@ -10,9 +10,9 @@ mod openai;
 #[cfg(test)]
 mod tests;
 
-use crate::{Error, Wire, escaped};
-use edit::{edited, has, visit};
-use openai::MISTRAL;
+use crate::{Error, Wire, percent_encode};
+use edit::{contains, edit_objects, visit};
+use openai::MISTRAL_PREFIX;
 
 /// The API of a cloud platform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Cloud {
     /// Returns whether the platform accepts requests in the format `wire`.
     ///
     /// Bedrock and Vertex have their own embeddings formats, except that Vertex accepts Gemini's single `embedContent`.
-    pub fn takes(self, wire: Wire) -> bool {
+    pub fn accepts(self, wire: Wire) -> bool {
         !wire.is_embedding() || self == Self::Azure || self == Self::Vertex && wire == Wire::GeminiEmbed
     }
 
@@ -64,12 +64,12 @@ impl Cloud {
     /// Sources: `vertex/_client.py` and `bedrock/_client.py` in anthropic; `_transformers.py` in google-genai; Google,
     /// "Call Vertex AI models by using the OpenAI library".
     pub fn path(self, wire: Wire, model: &str, is_stream: bool) -> String {
-        let name = |model: &str| escaped(model).replace('/', "%2F");
+        let name = |model: &str| percent_encode(model).replace('/', "%2F");
         let predict = if is_stream { "streamRawPredict" } else { "rawPredict" };
         match (self, wire) {
             (Self::Vertex, Wire::Anthropic) => format!("/publishers/anthropic/models/{}:{predict}", name(model)),
-            (Self::Vertex, Wire::Chat) if model.starts_with(MISTRAL) => {
-                format!("/publishers/mistralai/models/{}:{predict}", name(&model[MISTRAL.len()..]))
+            (Self::Vertex, Wire::Chat) if model.starts_with(MISTRAL_PREFIX) => {
+                format!("/publishers/mistralai/models/{}:{predict}", name(&model[MISTRAL_PREFIX.len()..]))
             }
             (Self::Vertex, Wire::Chat | Wire::Responses | Wire::Embeddings) => {
                 format!("/endpoints/openapi{}", wire.path(model, is_stream))
@@ -77,7 +77,7 @@ impl Cloud {
             // Tuned models are named `endpoints/ID`.
             (Self::Vertex, _) if model.starts_with("endpoints/") => wire.path(model, is_stream),
             (Self::Vertex, _) => format!("/publishers/google{}", wire.path(model, is_stream)),
-            (_, Wire::Anthropic) if self.invokes(model) => {
+            (_, Wire::Anthropic) if self.uses_invoke_model(model) => {
                 let verb = if is_stream { "invoke-with-response-stream" } else { "invoke" };
                 format!("{INVOKE_PATH}{}/{verb}", name(model).replace('@', "%40"))
             }
@@ -89,14 +89,20 @@ impl Cloud {
     ///
     /// # Errors
     /// Returns an error that names the feature if the request uses one that the platform does not support.
-    pub fn fitted(self, wire: Wire, model: &str, body: &[u8], said: &ClaudeHeaders) -> Result<Option<String>, Error> {
+    pub fn adapt_request(
+        self,
+        wire: Wire,
+        model: &str,
+        body: &[u8],
+        said: &ClaudeHeaders,
+    ) -> Result<Option<String>, Error> {
         let text = || simdutf8::basic::from_utf8(body).expect("a request is written as UTF-8");
         match wire {
-            Wire::Anthropic => claude::fitted(self, model, text(), said),
-            Wire::Gemini => self.gemini(text()),
+            Wire::Anthropic => claude::adapt_request(self, model, text(), said),
+            Wire::Gemini => self.adapt_gemini(text()),
             Wire::Responses => openai::check_tools(self, text()).map(|()| None),
             Wire::Chat if self == Self::Vertex => {
-                Ok(model.strip_prefix(MISTRAL).and_then(|name| openai::for_mistral(name, text())))
+                Ok(model.strip_prefix(MISTRAL_PREFIX).and_then(|name| openai::adapt_for_mistral(name, text())))
             }
             _ => Ok(None),
         }
@@ -106,41 +112,42 @@ impl Cloud {
     /// older, and to any model identified by an ARN.
     ///
     /// Source: Anthropic, "Claude on Amazon Bedrock (Opus 4.6 and earlier)".
-    fn invokes(self, model: &str) -> bool {
+    fn uses_invoke_model(self, model: &str) -> bool {
         self == Self::Bedrock && ["arn:", "-v1", "-v2", "claude-sonnet-4-6"].iter().any(|mark| model.contains(mark))
     }
 
-    fn gemini(self, body: &str) -> Result<Option<String>, Error> {
+    fn adapt_gemini(self, body: &str) -> Result<Option<String>, Error> {
         // Source: the features that `models.py` in google-genai rejects for Vertex.
         let mut lacked = None;
         visit(body, &["tools"], &mut |tool| {
             let searches = tool.iter().any(|(name, _)| matches!(&**name, "fileSearch" | "file_search"));
             lacked = lacked.or(searches.then_some(("tools", "the `fileSearch` tool")));
         });
-        const FILES: &str = "generativelanguage.googleapis.com";
-        if has(body, FILES) {
+        const FILES_HOST: &str = "generativelanguage.googleapis.com";
+        if contains(body, FILES_HOST) {
             visit(body, &["contents", "parts", "fileData|file_data"], &mut |file| {
-                let is_uploaded = file.iter().any(|(_, raw)| raw.contains(FILES));
+                let is_uploaded = file.iter().any(|(_, raw)| raw.contains(FILES_HOST));
                 lacked = lacked.or(is_uploaded.then_some(("contents", "files uploaded to the Gemini API")));
             });
         }
         if let Some((member, what)) = lacked {
-            return Err(self.lacks(member, what));
+            return Err(self.unsupported_error(member, what));
         }
         // Vertex requires a role in each turn and rejects tool call IDs (vercel/ai#15664). It matches calls to results
         // by their order.
-        let with_roles = edited(body, &["contents"], &mut |turn| {
+        let with_roles = edit_objects(body, &["contents"], &mut |turn| {
             let lacks_role = turn.iter().all(|(name, _)| name != "role");
             turn.extend(lacks_role.then(|| ("role".into(), "\"user\"")));
             lacks_role
         });
         let body = with_roles.as_deref().unwrap_or(body);
         let calls = ["contents", "parts", "functionCall|function_call|functionResponse|function_response"];
-        let without_ids = has(body, "\"id\"").then(|| edited(body, &calls, &mut |call| edit::remove(call, "id")));
+        let without_ids =
+            contains(body, "\"id\"").then(|| edit_objects(body, &calls, &mut |call| edit::remove(call, "id")));
         Ok(without_ids.flatten().or(with_roles))
     }
 
-    fn lacks(self, member: &'static str, what: &str) -> Error {
+    fn unsupported_error(self, member: &'static str, what: &str) -> Error {
         let cloud = self.name();
         Error::invalid(
             member,

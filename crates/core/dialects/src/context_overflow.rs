@@ -31,7 +31,7 @@ const PHRASES: [&str; 13] = [
 
 /// The known details of a context length error. All values are in tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FullContext {
+pub struct ContextOverflow {
     /// The length of the input.
     pub prompt: Option<u64>,
     /// The requested output token limit, if the input and the limit together exceed the context window.
@@ -40,14 +40,14 @@ pub struct FullContext {
     pub most: Option<u64>,
 }
 
-impl FullContext {
+impl ContextOverflow {
     /// Extracts the details from an upstream error. Returns `None` if the error is not about context length.
-    pub(crate) fn of(failure: &Failure) -> Option<Self> {
+    pub(crate) fn from_failure(failure: &Failure) -> Option<Self> {
         let text = failure.message.to_lowercase();
         let is_it = matches!(failure.status, 400 | 413 | 422)
             && (failure.code.as_deref().is_some_and(|code| [CODE, "exceed_context_size_error"].contains(&code))
                 || PHRASES.iter().any(|phrase| text.contains(phrase)));
-        is_it.then(|| match numbers(&text)[..] {
+        is_it.then(|| match extract_numbers(&text)[..] {
             [prompt, output, most, ..] if text.contains('+') => {
                 Self { prompt: Some(prompt), output: Some(output), most: Some(most) }
             }
@@ -62,7 +62,7 @@ impl FullContext {
     }
 
     /// Returns the error message that clients of `family` recognize, or `None` if they rely only on [`CODE`].
-    pub fn in_words_of(self, family: Family) -> Option<String> {
+    pub fn client_message(self, family: Family) -> Option<String> {
         let known = self.prompt.zip(self.most);
         match family {
             Family::Openai => None,
@@ -86,7 +86,7 @@ impl FullContext {
 }
 
 /// Returns the numbers in a message that could be token counts. Numbers may contain commas.
-fn numbers(text: &str) -> Vec<u64> {
+fn extract_numbers(text: &str) -> Vec<u64> {
     let digits = text.replace(',', "");
     let numbers = digits.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
     numbers.filter(|&number| number >= 256).collect()
@@ -99,7 +99,7 @@ mod tests {
     fn told(message: &str, code: Option<&str>, family: Family) -> Option<String> {
         let failure =
             Failure { status: 400, message: message.into(), code: code.map(Into::into), ..Failure::default() };
-        FullContext::of(&failure).map(|full| full.in_words_of(family).unwrap_or_else(|| CODE.into()))
+        ContextOverflow::from_failure(&failure).map(|full| full.client_message(family).unwrap_or_else(|| CODE.into()))
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Identifies a conversation by its first turns. This works because agents and SDKs send the full history with each
 //! request.
 
-use crate::fields::At;
+use crate::fields::JsonNode;
 use crate::json;
 use crate::request_outline::RequestOutline;
-use crate::tokens::Piece;
+use crate::tokens::TokenSource;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// The identity of the conversation that a request belongs to.
@@ -18,30 +18,30 @@ pub struct Conversation {
 
 impl Conversation {
     /// Identifies the conversation of a request. Returns `None` if the input is a single text.
-    pub fn of(asked: &RequestOutline, body: &[u8]) -> Option<Self> {
-        let list = asked.wire.turns()?;
-        let mut turns = json::first_elements(asked.member(body, list)?).map(|raw| At::new(list, raw));
+    pub fn from_request(asked: &RequestOutline, body: &[u8]) -> Option<Self> {
+        let list = asked.wire.turns_field()?;
+        let mut turns = json::iter_elements(asked.member(body, list)?).map(|raw| JsonNode::new(list, raw));
         let mut hash = DefaultHasher::new();
-        add(&turns.find(is_users)?, &mut hash);
+        hash_turn(&turns.find(is_user_turn)?, &mut hash);
         let begun = hash.finish();
-        let answered = turns.find(|turn| !is_users(turn)).map(|answer| {
-            add(&answer, &mut hash);
+        let answered = turns.find(|turn| !is_user_turn(turn)).map(|answer| {
+            hash_turn(&answer, &mut hash);
             hash.finish()
         });
         Some(Self { begun, answered })
     }
 }
 
-fn add(turn: &At<'_>, hash: &mut DefaultHasher) {
-    json::texts(turn.raw, &mut |piece| {
-        if let Piece::Text(text) = piece {
+fn hash_turn(turn: &JsonNode<'_>, hash: &mut DefaultHasher) {
+    json::visit_texts(turn.raw, &mut |piece| {
+        if let TokenSource::Text(text) = piece {
             text.hash(hash);
         }
     });
 }
 
 /// Returns whether a turn is from the user. Gemini turns may omit the role.
-fn is_users(turn: &At<'_>) -> bool {
+fn is_user_turn(turn: &JsonNode<'_>) -> bool {
     let Ok(mut fields) = turn.fields() else { return false };
     match fields.take("role") {
         Some(role) => role == "\"user\"",
@@ -55,33 +55,34 @@ mod tests {
     use crate::{Route, Wire};
     use serde_json::{Value, json};
 
-    fn of(wire: Wire, body: &Value) -> Option<Conversation> {
+    fn identify(wire: Wire, body: &Value) -> Option<Conversation> {
         let mut body = body.clone();
         (body["model"], body["max_tokens"]) = ("m".into(), 1.into());
         let body = body.to_string().into_bytes();
-        Conversation::of(&Wire::head(&Route::of(wire), &body).unwrap(), &body)
+        Conversation::from_request(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
     }
 
     #[test]
     fn a_conversation_is_identified_by_its_first_turns() {
         let user = |text: &str| json!({"role": "user", "content": text});
         let model = json!({"role": "assistant", "content": "b"});
-        let first = of(Wire::Chat, &json!({"messages": [{"role": "system", "content": "s"}, user("a")]})).unwrap();
+        let first =
+            identify(Wire::Chat, &json!({"messages": [{"role": "system", "content": "s"}, user("a")]})).unwrap();
         let marked =
             json!({"role": "user", "content": [{"type": "text", "text": "a", "cache_control": {"type": "ephemeral"}}]});
-        let later = of(Wire::Anthropic, &json!({"messages": [marked, model, user("c")]})).unwrap();
-        let other = of(Wire::Chat, &json!({"messages": [user("other")]})).unwrap();
+        let later = identify(Wire::Anthropic, &json!({"messages": [marked, model, user("c")]})).unwrap();
+        let other = identify(Wire::Chat, &json!({"messages": [user("other")]})).unwrap();
         assert_eq!((first.answered, other.answered), (None, None));
         assert_eq!(first.begun, later.begun);
         assert_ne!(first.begun, other.begun);
         let another = json!({"messages": [user("a"), {"role": "assistant", "content": "other"}]});
-        let another = of(Wire::Chat, &another).unwrap();
+        let another = identify(Wire::Chat, &another).unwrap();
         assert_eq!((another.begun, another.answered == later.answered), (later.begun, false));
         let gemini = json!({"contents": [{"parts": [{"text": "a"}]}, {"role": "model", "parts": [{"text": "b"}]}]});
-        assert!(of(Wire::Gemini, &gemini).unwrap().answered.is_some());
+        assert!(identify(Wire::Gemini, &gemini).unwrap().answered.is_some());
         let agent =
             json!({"input": [user("a"), {"type": "function_call", "call_id": "c", "name": "f", "arguments": "{}"}]});
-        assert!(of(Wire::Responses, &agent).unwrap().answered.is_some());
-        assert_eq!(of(Wire::Responses, &json!({"input": "a"})), None);
+        assert!(identify(Wire::Responses, &agent).unwrap().answered.is_some());
+        assert_eq!(identify(Wire::Responses, &json!({"input": "a"})), None);
     }
 }

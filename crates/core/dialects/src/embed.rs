@@ -1,11 +1,11 @@
 //! Translates between OpenAI's embeddings format and Gemini's two embeddings formats. Anthropic has no embeddings API.
 
 use super::Wire;
-use super::fields::{At, Fields, elements, refused, wrong};
+use super::fields::{Fields, JsonNode, elements, type_error, unsupported_error};
 use super::gemini::usage::Counts as GeminiCounts;
-use super::json::{range_in, soft};
+use super::json::{lenient, range_in};
 use super::json_writer::{Object, object, object_text, quoted};
-use super::request_outline::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, FieldNames, RequestOutline, TopField};
 use crate::chat::Usage;
 use crate::error::Error;
 use crate::litellm_fields;
@@ -16,42 +16,42 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use simdutf8::basic::from_utf8;
 
-struct Openai;
+struct OpenaiFields;
 
-impl Names for Openai {
+impl FieldNames for OpenaiFields {
     const PROMPT: &'static str = "input";
     const IS_LIST: bool = false;
 
-    fn named(name: &str) -> Option<Top> {
+    fn classify(name: &str) -> Option<TopField> {
         match name {
-            "model" => Some(Top::Model),
-            "input" => Some(Top::Prompt("input")),
-            "metadata" => Some(Top::Other("metadata")),
-            name => litellm_fields::named(name),
+            "model" => Some(TopField::Model),
+            "input" => Some(TopField::Prompt("input")),
+            "metadata" => Some(TopField::Other("metadata")),
+            name => litellm_fields::classify(name),
         }
     }
 }
 
-struct Single;
+struct GeminiSingleFields;
 
-impl Names for Single {
+impl FieldNames for GeminiSingleFields {
     const PROMPT: &'static str = "content";
     const IS_LIST: bool = false;
     const HAS_MODEL: bool = false;
 
-    fn named(name: &str) -> Option<Top> {
-        (name == "content").then_some(Top::Prompt("content"))
+    fn classify(name: &str) -> Option<TopField> {
+        (name == "content").then_some(TopField::Prompt("content"))
     }
 }
 
-struct Batch;
+struct GeminiBatchFields;
 
-impl Names for Batch {
+impl FieldNames for GeminiBatchFields {
     const PROMPT: &'static str = "requests";
     const HAS_MODEL: bool = false;
 
-    fn named(name: &str) -> Option<Top> {
-        (name == "requests").then_some(Top::Prompt("requests"))
+    fn classify(name: &str) -> Option<TopField> {
+        (name == "requests").then_some(TopField::Prompt("requests"))
     }
 }
 
@@ -59,19 +59,19 @@ impl Names for Batch {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub(super) fn head(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
+pub(super) fn parse_outline(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     match wire {
-        Wire::GeminiEmbed => request_outline::read::<Single>(wire, body),
-        Wire::GeminiEmbedBatch => request_outline::read::<Batch>(wire, body),
+        Wire::GeminiEmbed => request_outline::read::<GeminiSingleFields>(wire, body),
+        Wire::GeminiEmbedBatch => request_outline::read::<GeminiBatchFields>(wire, body),
         Wire::Embeddings | Wire::Chat | Wire::Responses | Wire::Anthropic | Wire::Gemini => {
-            request_outline::read::<Openai>(wire, body)
+            request_outline::read::<OpenaiFields>(wire, body)
         }
     }
 }
 
 /// The result of decoding an embeddings request whose input consists of token IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Tokens {
+pub enum DecodedInput {
     /// The request body with the token IDs replaced by text.
     Readable(String),
     /// The model's vocabulary is not known.
@@ -84,22 +84,22 @@ pub enum Tokens {
 const DECODED_IDS_MAX: usize = 1_000_000;
 
 /// Decodes the token IDs in an embeddings request to text. Returns `None` if the input is already text.
-pub fn readable(body: &[u8], tokenizer: Tokenizer) -> Option<Tokens> {
+pub fn decode_token_ids(body: &[u8], tokenizer: Tokenizer) -> Option<DecodedInput> {
     let text = from_utf8(body).ok()?;
-    let raw = Fields::of("", text).ok()?.take("input")?;
+    let raw = Fields::parse("", text).ok()?.take("input")?;
     if !raw.starts_with('[') || raw[1..].trim_start().starts_with('"') {
         return None;
     }
     if !shape::is_within(raw.as_bytes(), DECODED_IDS_MAX) {
-        return Some(Tokens::TooMany);
+        return Some(DecodedInput::TooMany);
     }
     let one = serde_json::from_str::<Vec<u32>>(raw).map(|tokens| vec![tokens]);
     let lists = one.or_else(|_| serde_json::from_str::<Vec<Vec<u32>>>(raw)).ok()?;
-    let texts = lists.iter().map(|tokens| tokenizer.text(tokens));
-    let Some(texts) = texts.collect::<Option<Vec<String>>>() else { return Some(Tokens::Unreadable) };
+    let texts = lists.iter().map(|tokens| tokenizer.decode(tokens));
+    let Some(texts) = texts.collect::<Option<Vec<String>>>() else { return Some(DecodedInput::Unreadable) };
     let at = range_in(text, raw);
     let written = serde_json::to_string(&texts).ok()?;
-    Some(Tokens::Readable([&text[..at.start], &written, &text[at.end..]].concat()))
+    Some(DecodedInput::Readable([&text[..at.start], &written, &text[at.end..]].concat()))
 }
 
 /// A format-independent embeddings request.
@@ -115,13 +115,15 @@ struct Request {
 /// Returns an error that names the first field that cannot be translated.
 pub(super) fn translate(from: Wire, to: Wire, body: &str, model: &str) -> Result<Vec<u8>, Error> {
     let request = match from {
-        Wire::Embeddings => of_openai(body)?,
+        Wire::Embeddings => parse_openai(body)?,
         Wire::GeminiEmbed => {
             let mut request = Request { texts: Vec::new(), dimensions: None, user: None };
-            one_of_gemini(Fields::proto("", body)?, &mut request)?;
+            parse_gemini_single(Fields::parse_proto("", body)?, &mut request)?;
             request
         }
-        Wire::GeminiEmbedBatch | Wire::Chat | Wire::Responses | Wire::Anthropic | Wire::Gemini => of_batch(body)?,
+        Wire::GeminiEmbedBatch | Wire::Chat | Wire::Responses | Wire::Anthropic | Wire::Gemini => {
+            parse_gemini_batch(body)?
+        }
     };
     let mut out = Vec::new();
     object(&mut out, |o| match to {
@@ -152,52 +154,52 @@ pub(super) fn translate(from: Wire, to: Wire, body: &str, model: &str) -> Result
     Ok(out)
 }
 
-fn of_openai(body: &str) -> Result<Request, Error> {
-    let mut top = Fields::of("", body)?;
+fn parse_openai(body: &str) -> Result<Request, Error> {
+    let mut top = Fields::parse("", body)?;
     // The gateway encodes the vectors itself, so `encoding_format` is not forwarded.
     top.ignore(&["model", "encoding_format"]);
     let raw = top.take("input").unwrap_or("null");
     let texts = serde_json::from_str::<String>(raw).map(|text| vec![text]);
-    let texts = texts.or_else(|_| serde_json::from_str::<Vec<String>>(raw)).map_err(|_| refused("input"))?;
-    let request = Request { texts, dimensions: top.whole("dimensions")?, user: top.text("user")? };
-    top.done()?;
+    let texts = texts.or_else(|_| serde_json::from_str::<Vec<String>>(raw)).map_err(|_| unsupported_error("input"))?;
+    let request = Request { texts, dimensions: top.integer("dimensions")?, user: top.text("user")? };
+    top.finish()?;
     Ok(request)
 }
 
-fn of_batch(body: &str) -> Result<Request, Error> {
-    let mut top = Fields::proto("", body)?;
+fn parse_gemini_batch(body: &str) -> Result<Request, Error> {
+    let mut top = Fields::parse_proto("", body)?;
     let mut request = Request { texts: Vec::new(), dimensions: None, user: None };
     for one in top.array("requests")? {
-        one_of_gemini(one.message()?, &mut request)?;
+        parse_gemini_single(one.proto_fields()?, &mut request)?;
     }
-    top.done()?;
+    top.finish()?;
     Ok(request)
 }
 
-fn one_of_gemini(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Error> {
+fn parse_gemini_single(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Error> {
     // The task type and title are hints that only Google's models use.
     fields.ignore(&["model", "taskType", "title"]);
-    let mut dimensions = fields.whole("outputDimensionality")?;
-    if let Some(mut config) = fields.message("embedContentConfig")? {
+    let mut dimensions = fields.integer("outputDimensionality")?;
+    if let Some(mut config) = fields.proto_object("embedContentConfig")? {
         config.ignore(&["taskType", "title"]);
-        dimensions = config.whole("outputDimensionality")?.or(dimensions);
-        config.done()?;
+        dimensions = config.integer("outputDimensionality")?.or(dimensions);
+        config.finish()?;
     }
     if !request.texts.is_empty() && dimensions != request.dimensions {
-        return Err(fields.refused("outputDimensionality"));
+        return Err(fields.unsupported_error("outputDimensionality"));
     }
     request.dimensions = dimensions;
-    let mut content = fields.message("content")?.ok_or_else(|| fields.missing("content"))?;
+    let mut content = fields.proto_object("content")?.ok_or_else(|| fields.missing_error("content"))?;
     content.ignore(&["role"]);
     let mut text = String::new();
     for part in content.array("parts")? {
-        let mut part = part.message()?;
-        text.push_str(&part.need_text("text")?);
-        part.done()?;
+        let mut part = part.proto_fields()?;
+        text.push_str(&part.require_text("text")?);
+        part.finish()?;
     }
-    content.done()?;
+    content.finish()?;
     request.texts.push(text);
-    fields.done()
+    fields.finish()
 }
 
 /// Returns whether an OpenAI client requested base64-encoded vectors.
@@ -213,7 +215,7 @@ pub fn wants_base64(body: &[u8]) -> bool {
 ///
 /// # Errors
 /// Returns a description of the problem if the body is malformed.
-pub fn answer(
+pub fn translate_response(
     to: Wire,
     from: Wire,
     body: &[u8],
@@ -222,50 +224,50 @@ pub fn answer(
     is_base64: bool,
 ) -> Result<Vec<u8>, &'static str> {
     let text = from_utf8(body).map_err(|_| "is not valid UTF-8")?;
-    let vectors = vectors(from, text).map_err(|_| "contains no embeddings")?;
+    let vectors = parse_vectors(from, text).map_err(|_| "contains no embeddings")?;
     let mut out = Vec::new();
     object(&mut out, |o| match to {
         Wire::Embeddings => {
             o.text("object", "list").array("data", |data| {
                 for (index, raw) in vectors.iter().enumerate() {
                     data.object(|o| {
-                        o.text("object", "embedding").whole("index", index as u64);
-                        o.raw("embedding", &if is_base64 { packed(raw) } else { (*raw).to_owned() });
+                        o.text("object", "embedding").integer("index", index as u64);
+                        o.raw("embedding", &if is_base64 { encode_base64(raw) } else { (*raw).to_owned() });
                     });
                 }
             });
             o.text("model", model).object("usage", |o| {
-                _ = o.whole("prompt_tokens", usage.prompt).whole("total_tokens", usage.prompt);
+                _ = o.integer("prompt_tokens", usage.prompt).integer("total_tokens", usage.prompt);
             });
         }
-        Wire::GeminiEmbed => _ = o.object("embedding", |o| values(o, vectors.first().copied())),
+        Wire::GeminiEmbed => _ = o.object("embedding", |o| write_values(o, vectors.first().copied())),
         Wire::GeminiEmbedBatch | Wire::Chat | Wire::Responses | Wire::Anthropic | Wire::Gemini => {
-            o.array("embeddings", |all| vectors.iter().for_each(|raw| all.object(|o| values(o, Some(raw)))));
+            o.array("embeddings", |all| vectors.iter().for_each(|raw| all.object(|o| write_values(o, Some(raw)))));
         }
     });
     Ok(out)
 }
 
-fn values(o: &mut Object<'_>, raw: Option<&str>) {
+fn write_values(o: &mut Object<'_>, raw: Option<&str>) {
     o.raw("values", raw.unwrap_or("[]"));
 }
 
-fn vectors(from: Wire, text: &str) -> Result<Vec<&str>, Error> {
-    let mut top = Fields::of("", text)?;
+fn parse_vectors(from: Wire, text: &str) -> Result<Vec<&str>, Error> {
+    let mut top = Fields::parse("", text)?;
     let mut found = Vec::new();
     let (list, name) = if from == Wire::Embeddings { ("data", "embedding") } else { ("embeddings", "values") };
     let all = match top.take("embedding") {
-        Some(raw) => vec![At::new("", raw)],
-        None => elements(list, top.take(list).ok_or_else(|| wrong(list, "an array"))?)?,
+        Some(raw) => vec![JsonNode::new("", raw)],
+        None => elements(list, top.take(list).ok_or_else(|| type_error(list, "an array"))?)?,
     };
     for one in all {
-        found.push(one.fields()?.take(name).ok_or_else(|| wrong(name, "an array"))?);
+        found.push(one.fields()?.take(name).ok_or_else(|| type_error(name, "an array"))?);
     }
     Ok(found)
 }
 
 /// Encodes a vector as OpenAI does: little-endian 32-bit floats in base64.
-fn packed(raw: &str) -> String {
+fn encode_base64(raw: &str) -> String {
     let numbers: Vec<f32> = serde_json::from_str(raw).unwrap_or_default();
     let bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
     quoted(&base64::engine::general_purpose::STANDARD.encode(bytes))
@@ -274,18 +276,18 @@ fn packed(raw: &str) -> String {
 /// Returns the usage reported in an embeddings response.
 pub fn usage(body: &[u8]) -> Option<Usage> {
     #[derive(Deserialize)]
-    struct Answer<'a> {
+    struct UsageEnvelope<'a> {
         #[serde(borrow)]
         usage: Option<&'a RawValue>,
-        #[serde(default, rename = "usageMetadata", deserialize_with = "soft")]
+        #[serde(default, rename = "usageMetadata", deserialize_with = "lenient")]
         of_gemini: Option<GeminiCounts>,
     }
-    let answer: Answer<'_> = serde_json::from_slice(body).ok()?;
-    let usage = answer.usage.and_then(|raw| super::openai::usage::usage_of(raw.get()));
+    let answer: UsageEnvelope<'_> = serde_json::from_slice(body).ok()?;
+    let usage = answer.usage.and_then(|raw| super::openai::usage::parse_usage(raw.get()));
     usage.or_else(|| answer.of_gemini?.usage())
 }
 
 /// Returns the response body for Gemini's `countTokens`.
-pub fn counted(tokens: u64) -> String {
-    object_text(|o| _ = o.whole("totalTokens", tokens))
+pub fn token_count_body(tokens: u64) -> String {
+    object_text(|o| _ = o.integer("totalTokens", tokens))
 }

@@ -6,22 +6,22 @@ use crate::json_writer::object_text;
 use serde::Deserialize;
 
 /// The top-level fields that identify an end user, in order of precedence.
-const NAMING: [&str; 2] = ["user", "safety_identifier"];
+const USER_FIELDS: [&str; 2] = ["user", "safety_identifier"];
 
 /// Removes the end user fields from a request and returns the user's name, if any, with the new body. Returns `None` if
 /// the body has no such fields.
-pub fn without_person(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
+pub fn strip_end_user(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
     let Members(members) = serde_json::from_slice(body).ok()?;
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let metadata = member("metadata").and_then(|raw| serde_json::from_str(raw).ok()).map(|Members(inner)| inner);
     let in_metadata = metadata.iter().flatten().find(|(name, _)| name == "user_id").map(|(_, raw)| *raw);
-    let said: Vec<&str> = NAMING.into_iter().filter_map(member).chain(in_metadata).collect();
+    let said: Vec<&str> = USER_FIELDS.into_iter().filter_map(member).chain(in_metadata).collect();
     if said.is_empty() {
         return None;
     }
     let mut has_metadata = false;
     let written = object_text(|o| {
-        for (name, raw) in members.iter().filter(|(name, _)| !NAMING.iter().any(|naming| name == naming)) {
+        for (name, raw) in members.iter().filter(|(name, _)| !USER_FIELDS.iter().any(|naming| name == naming)) {
             match metadata.as_ref().filter(|_| name == "metadata") {
                 None => _ = o.raw(name, raw),
                 // Only the first of duplicate fields was read, and it is written once.
@@ -35,10 +35,10 @@ pub fn without_person(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
             }
         }
     });
-    Some((said.into_iter().find_map(name_of), written.into_bytes()))
+    Some((said.into_iter().find_map(parse_name), written.into_bytes()))
 }
 
-fn name_of(raw: &str) -> Option<String> {
+fn parse_name(raw: &str) -> Option<String> {
     match serde_json::from_str(raw).ok()? {
         serde_json::Value::String(name) => match ClaudeCodeUser::parse(&name) {
             Some(user) => user.name(),
@@ -93,7 +93,7 @@ mod tests {
             (r#"{"id":17}"#, Some(r#"{"id":17}"#)),
         ] {
             let body = serde_json::json!({ "metadata": { "user_id": id } }).to_string();
-            assert_eq!(without_person(body.as_bytes()).unwrap().0.as_deref(), name, "{id}");
+            assert_eq!(strip_end_user(body.as_bytes()).unwrap().0.as_deref(), name, "{id}");
         }
     }
 
@@ -106,8 +106,8 @@ mod tests {
             (r#"{"metadata":{"user_id":"ann","run":"7"}}"#, Some("ann"), r#"{"metadata":{"run":"7"}}"#),
             (r#"{"user":{"email":"a@b.c"}}"#, None, "{}"),
         ] {
-            assert_eq!(without_person(body.as_bytes()), Some((name.map(str::to_owned), rest.into())), "{body}");
+            assert_eq!(strip_end_user(body.as_bytes()), Some((name.map(str::to_owned), rest.into())), "{body}");
         }
-        assert_eq!(without_person(br#"{"messages":[{"role":"user"}],"metadata":{"run":"7"}}"#), None);
+        assert_eq!(strip_end_user(br#"{"messages":[{"role":"user"}],"metadata":{"run":"7"}}"#), None);
     }
 }

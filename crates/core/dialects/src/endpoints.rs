@@ -11,20 +11,20 @@ mod table;
 mod tests;
 mod usage_estimate;
 
-pub use base64_media::{with_encoded, without_encoded};
-pub use reported_usage::{Told, read_event};
-pub(crate) use request::head;
-pub use request::{form_fields, is_unreadable, outgoing};
+pub use base64_media::{restore_base64, strip_base64};
+pub use reported_usage::{ReportedUsage, read_event};
+pub(crate) use request::parse_outline;
+pub use request::{build_upstream_body, form_fields, is_unreadable};
 pub use table::{IMAGE_INPUT_TOKENS, KINDS, REALTIME, REALTIME_TRANSCRIPTION, image_output_tokens};
-pub use usage_estimate::{Attached, Measure};
+pub use usage_estimate::{Attachments, UsageEstimate};
 
 use crate::Wire;
 use crate::chat::{MediaTokens, Usage};
-use usage_estimate::{Asked, Worst};
+use usage_estimate::{RequestView, WorstCaseUsage};
 
 /// The description of an endpoint type.
 #[derive(Debug)]
-pub struct Kind {
+pub struct EndpointKind {
     /// The name used in usage records and traces.
     pub name: &'static str,
     /// The path relative to the base URL, both on the gateway and at providers.
@@ -32,7 +32,7 @@ pub struct Kind {
     /// Whether providers serve the path outside their API version prefix.
     pub is_beside_version: bool,
     /// The way that clients send a request.
-    pub sent: Sent,
+    pub sent: RequestEncoding,
     /// The wire format of the stream events. The embeddings format is used for all endpoint types without conversation
     /// turns.
     pub wire: Wire,
@@ -51,24 +51,24 @@ pub struct Kind {
     /// The JSON pointers at which a response reports the number of units. An array counts as its length.
     told: &'static [&'static str],
     /// The function that computes the worst-case usage to reserve.
-    worst: fn(&Asked<'_>) -> Worst,
+    worst: fn(&RequestView<'_>) -> WorstCaseUsage,
     /// The type of content in a response.
-    pub gives: Gives,
+    pub gives: OutputKind,
     /// Whether a response can be reused for an identical request.
     pub is_repeatable: bool,
 }
 
-impl PartialEq for Kind {
+impl PartialEq for EndpointKind {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
     }
 }
 
-impl Eq for Kind {}
+impl Eq for EndpointKind {}
 
 /// The way that clients send a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sent {
+pub enum RequestEncoding {
     /// A JSON object.
     Json,
     /// A JSON object or a form with files.
@@ -109,7 +109,7 @@ pub enum Unit {
 
 /// The type of content in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gives {
+pub enum OutputKind {
     /// Text and numbers.
     Text,
     /// Images embedded in JSON.
@@ -120,24 +120,24 @@ pub enum Gives {
     Lookup,
 }
 
-impl Kind {
+impl EndpointKind {
     /// Returns the 1-based position of this type in [`KINDS`], which identifies it in the journal.
     pub fn number(&self) -> u32 {
         (1..).zip(KINDS).find(|(_, kind)| *kind == self).map_or(0, |(number, _)| number)
     }
 
     /// Returns the endpoint type with the given 1-based number.
-    pub fn numbered(number: u32) -> Option<&'static Self> {
+    pub fn from_number(number: u32) -> Option<&'static Self> {
         KINDS.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
     }
 
     /// Returns the counts of this endpoint's own media: images for the image endpoints, and audio for all others.
-    pub fn media_of<'a>(&self, usage: &'a mut Usage) -> &'a mut MediaTokens {
+    pub fn media_tokens_mut<'a>(&self, usage: &'a mut Usage) -> &'a mut MediaTokens {
         if self.unit == Unit::Image { &mut usage.image } else { &mut usage.audio }
     }
 
     /// Returns whether responses are relayed in the same way as chat responses.
     pub fn is_like_chat(&self) -> bool {
-        self.wire == Wire::Chat && self.sent != Sent::Socket
+        self.wire == Wire::Chat && self.sent != RequestEncoding::Socket
     }
 }

@@ -1,13 +1,13 @@
 //! Formats error responses for each API family.
 
 use crate::chat::Failure;
-use crate::context_overflow::{self, FullContext};
+use crate::context_overflow::{self, ContextOverflow};
 use crate::{Family, Wire};
 use serde_json::{Value, json};
 
 /// The contents of an error response in OpenAI's terms, from which the other formats are derived.
 #[derive(Debug)]
-pub struct Words<'a> {
+pub struct ErrorContent<'a> {
     /// The HTTP status.
     pub status: u16,
     /// The error message.
@@ -23,8 +23,8 @@ pub struct Words<'a> {
 }
 
 /// Builds an error body for `family`. `id` is the request ID, which is included if the format has a field for it.
-pub fn written(words: &Words<'_>, family: Family, id: &str) -> Value {
-    let Words { status, message, kind, param, code, ref details } = *words;
+pub fn build(words: &ErrorContent<'_>, family: Family, id: &str) -> Value {
+    let ErrorContent { status, message, kind, param, code, ref details } = *words;
     match family {
         Family::Openai => json!({"error": {"message": message, "type": kind, "param": param, "code": code}}),
         Family::Anthropic => json!({
@@ -39,10 +39,10 @@ pub fn written(words: &Words<'_>, family: Family, id: &str) -> Value {
 }
 
 /// Builds an error body for `family` from an upstream error.
-pub fn body(failure: &Failure, family: Family, id: &str) -> Value {
+pub fn from_failure(failure: &Failure, family: Family, id: &str) -> Value {
     let Failure { status, message, param, .. } = failure;
-    let full = FullContext::of(failure);
-    let words = full.and_then(|full| full.in_words_of(family));
+    let full = ContextOverflow::from_failure(failure);
+    let words = full.and_then(|full| full.client_message(family));
     let message = words.as_ref().unwrap_or(message);
     let (kind, code) = match status {
         _ if full.is_some() => ("invalid_request_error", Some(context_overflow::CODE)),
@@ -52,21 +52,21 @@ pub fn body(failure: &Failure, family: Family, id: &str) -> Value {
         _ => ("server_error", failure.code.as_deref()),
     };
     let kind = if code == Some("upstream_error") { "upstream_error" } else { kind };
-    let words = Words { status: *status, message, kind, param: param.as_deref(), code, details: json!([]) };
-    written(&words, family, id)
+    let words = ErrorContent { status: *status, message, kind, param: param.as_deref(), code, details: json!([]) };
+    build(&words, family, id)
 }
 
 /// Returns whether an upstream error can be forwarded unchanged. The error must be from the client's API family and
 /// contain the code that the client relies on.
-pub fn is_understood(failure: &Failure, upstream: Wire, client: Wire) -> bool {
+pub fn can_forward(failure: &Failure, upstream: Wire, client: Wire) -> bool {
     let says_less = client.family() == Family::Openai && failure.code.as_deref() != Some(context_overflow::CODE);
-    client.family() == upstream.family() && !(says_less && FullContext::of(failure).is_some())
+    client.family() == upstream.family() && !(says_less && ContextOverflow::from_failure(failure).is_some())
 }
 
 /// Returns whether an error body has the structure of `family`. Cloud platforms also return errors in their own
 /// structures.
 pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
-    let said = crate::shape::tree(body).unwrap_or_default();
+    let said = crate::shape::parse_tree(body).unwrap_or_default();
     said["error"]["message"].is_string() && (family != Family::Anthropic || said["type"] == "error")
 }
 

@@ -26,7 +26,7 @@ const NAMES: [(&str, [&str; 3]); 7] = [
 
 impl Error {
     /// Returns this error with the field renamed for the format `client`.
-    pub(crate) fn in_words_of(self, client: Wire) -> Self {
+    pub(crate) fn for_client(self, client: Wire) -> Self {
         let column = match client {
             Wire::Responses => 0,
             Wire::Anthropic => 1,

@@ -1,7 +1,7 @@
 //! Parses upstream errors in the various shapes that providers and inference servers use.
 
-use crate::chat::{Answer, Event, Failure, Stop, Usage};
-use crate::openai::usage::usage_of;
+use crate::chat::{Event, Failure, ModelResponse, StopReason, Usage};
+use crate::openai::usage::parse_usage;
 use crate::{Family, Reader, Wire, anthropic, gemini, openai};
 use memchr::memmem;
 use serde::Deserialize;
@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 const TEXT_MAX: usize = 1_000;
 
 /// The error codes that indicate an account has run out of credit. Source: OpenAI, "Error codes" (429).
-const WITHOUT_CREDIT: [&str; 5] = [
+const NO_CREDIT_CODES: [&str; 5] = [
     "insufficient_quota",
     "credit_balance_exhausted",
     "project_spend_limit_exceeded",
@@ -21,18 +21,18 @@ const WITHOUT_CREDIT: [&str; 5] = [
 ];
 
 /// Parses an upstream error response.
-pub fn failure(family: Family, status: u16, body: &[u8]) -> Failure {
+pub fn parse_error(family: Family, status: u16, body: &[u8]) -> Failure {
     let text = String::from_utf8_lossy(body);
     let failure = match family {
-        Family::Openai => openai::stream::failure(status, &text),
-        Family::Anthropic => anthropic::stream::failure(status, &text),
-        Family::Gemini => gemini::stream::failure(status, &text),
+        Family::Openai => openai::stream::parse_error(status, &text),
+        Family::Anthropic => anthropic::stream::parse_error(status, &text),
+        Family::Gemini => gemini::stream::parse_error(status, &text),
     };
     if !failure.message.is_empty() {
         return failure;
     }
-    let said = match crate::shape::tree(&*text) {
-        Some(value) => sentence(&value),
+    let said = match crate::shape::parse_tree(&*text) {
+        Some(value) => find_message(&value),
         None => Some(text.trim()).filter(|text| !text.is_empty() && !text.starts_with('<')).map(str::to_owned),
     };
     match said {
@@ -48,13 +48,13 @@ pub fn failure(family: Family, status: u16, body: &[u8]) -> Failure {
 ///
 /// Older vLLM and SGLang versions use a top-level `message`, and TGI uses a string in `error`. `FastAPI` uses `detail`,
 /// which may be a list, and Mistral nests that structure in `message`. Google wraps the entire error in an array.
-fn sentence(value: &Value) -> Option<String> {
+fn find_message(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
-        Value::Array(values) => values.iter().find_map(sentence),
+        Value::Array(values) => values.iter().find_map(find_message),
         Value::Object(members) => {
             let names = ["message", "error", "detail", "msg", "errors", "error_message", "error_description"];
-            names.iter().find_map(|name| sentence(members.get(*name)?))
+            names.iter().find_map(|name| find_message(members.get(*name)?))
         }
         _ => None,
     }
@@ -62,9 +62,9 @@ fn sentence(value: &Value) -> Option<String> {
 
 impl Failure {
     /// Returns whether the provider account has run out of credit. Retrying later does not fix this error.
-    pub fn is_without_credit(&self) -> bool {
+    pub fn is_out_of_credit(&self) -> bool {
         self.status == 402
-            || self.code.as_deref().is_some_and(|code| WITHOUT_CREDIT.contains(&code))
+            || self.code.as_deref().is_some_and(|code| NO_CREDIT_CODES.contains(&code))
             // Anthropic reports this error with status 400.
             || self.message.contains("credit balance is too low")
     }
@@ -72,7 +72,7 @@ impl Failure {
 
 /// A response that has a success status but contains no usable result.
 #[derive(Clone, Debug, PartialEq)]
-pub struct FailedAnswer {
+pub struct FailedResponse {
     /// The error that the response represents.
     pub failure: Failure,
     /// The usage incurred despite the failure, if the response reports it.
@@ -80,7 +80,7 @@ pub struct FailedAnswer {
 }
 
 #[derive(Deserialize)]
-struct NamedUsage<'a> {
+struct UsageFields<'a> {
     #[serde(borrow)]
     usage: Option<&'a RawValue>,
 }
@@ -89,35 +89,36 @@ struct NamedUsage<'a> {
 ///
 /// A response has failed if it is an error, ends with an error, is empty or violates the required schema. A schema
 /// violation is not reported if the client uses the model's own format, because that client can interpret it.
-pub fn failed_answer(client: Wire, wire: Wire, body: &[u8]) -> Option<FailedAnswer> {
+pub fn detect_failed_response(client: Wire, wire: Wire, body: &[u8]) -> Option<FailedResponse> {
     let has = |mark: &str| memmem::find(body, mark.as_bytes()).is_some();
     let is_passed = client == wire;
     let marks = if is_passed { &["\"error\""][..] } else { wire.family().vendor().failure_marks };
-    if !marks.iter().any(|mark| has(mark)) && !lacks_answer(wire, body) {
+    if !marks.iter().any(|mark| has(mark)) && !has_no_choices(wire, body) {
         return None;
     }
     let text = std::str::from_utf8(body).ok()?;
     if wire.is_embedding() {
-        let error = crate::shape::tree(text)?;
+        let error = crate::shape::parse_tree(text)?;
         let is_error = error.get("error").is_some_and(|error| !error.is_null());
-        return is_error.then(|| FailedAnswer { failure: failure(wire.family(), 502, body), usage: None });
+        return is_error.then(|| FailedResponse { failure: parse_error(wire.family(), 502, body), usage: None });
     }
     let mut events = Vec::new();
-    Reader::new(wire, "").answer(text.as_bytes(), &mut events).ok()?;
-    let named = || serde_json::from_str::<NamedUsage<'_>>(text).ok()?.usage.and_then(|raw| usage_of(raw.get()));
+    Reader::new(wire, "").parse_response(text.as_bytes(), &mut events).ok()?;
+    let named = || serde_json::from_str::<UsageFields<'_>>(text).ok()?.usage.and_then(|raw| parse_usage(raw.get()));
     let failed = events.iter().find_map(|event| if let Event::Failed(failed) = event { Some(failed) } else { None });
     if let Some(failed) = failed {
-        let said = if failed.message.is_empty() { failure(wire.family(), failed.status, body) } else { failed.clone() };
-        return Some(FailedAnswer { failure: said, usage: named() });
+        let said =
+            if failed.message.is_empty() { parse_error(wire.family(), failed.status, body) } else { failed.clone() };
+        return Some(FailedResponse { failure: said, usage: named() });
     }
-    let Answer { blocks, stop, usage, .. } = Answer::of(events);
+    let ModelResponse { blocks, stop, usage, .. } = ModelResponse::from_events(events);
     let broken = |message: &str| {
         let message = message.to_owned();
         let code = Some("upstream_broken".to_owned());
-        FailedAnswer { failure: Failure { status: 502, message, code, ..Failure::default() }, usage }
+        FailedResponse { failure: Failure { status: 502, message, code, ..Failure::default() }, usage }
     };
     match stop {
-        Some(Stop::Malformed) if !is_passed => Some(broken(
+        Some(StopReason::Malformed) if !is_passed => Some(broken(
             "The model generated a malformed tool call, or output that does not match the response schema. Try again.",
         )),
         None if blocks.is_empty() => Some(broken("The provider returned an empty response.")),
@@ -126,7 +127,7 @@ pub fn failed_answer(client: Wire, wire: Wire, body: &[u8]) -> Option<FailedAnsw
 }
 
 /// Returns whether the `choices` or `candidates` array of a response is empty or missing.
-fn lacks_answer(wire: Wire, body: &[u8]) -> bool {
+fn has_no_choices(wire: Wire, body: &[u8]) -> bool {
     let list = match wire {
         Wire::Chat => "\"choices\"",
         Wire::Gemini => "\"candidates\"",
@@ -155,11 +156,11 @@ mod tests {
             json!([{"error": {"code": 400, "message": words, "status": "INVALID_ARGUMENT"}}]),
         ] {
             for family in Family::ALL {
-                assert_eq!(failure(family, 400, form.to_string().as_bytes()).message, words, "{form}");
+                assert_eq!(parse_error(family, 400, form.to_string().as_bytes()).message, words, "{form}");
             }
         }
-        assert_eq!(failure(Family::Openai, 400, words.as_bytes()).message, words);
-        let page = failure(Family::Openai, 502, b"<html><title>502 Bad Gateway</title></html>");
+        assert_eq!(parse_error(Family::Openai, 400, words.as_bytes()).message, words);
+        let page = parse_error(Family::Openai, 502, b"<html><title>502 Bad Gateway</title></html>");
         assert_eq!(page.message, "The provider returned HTTP status 502.");
     }
 
@@ -168,11 +169,11 @@ mod tests {
         let wrong = json!({"message": "the engine has melted", "code": 502});
         let chat = |choices: Value| json!({"id": "1", "object": "chat.completion", "model": "m", "choices": choices});
         let said = |text: &str| json!([{"index": 0, "finish_reason": "stop", "message": {"content": text}}]);
-        let failed = |client, wire, body: &Value| failed_answer(client, wire, body.to_string().as_bytes());
+        let failed = |client, wire, body: &Value| detect_failed_response(client, wire, body.to_string().as_bytes());
         for client in [Wire::Chat, Wire::Anthropic, Wire::Responses] {
             let ended = json!([{"index": 0, "finish_reason": "error", "error": wrong, "message": {"content": ""}}]);
             for body in [json!({"error": wrong}), chat(ended)] {
-                let FailedAnswer { failure, usage } = failed(client, Wire::Chat, &body).unwrap();
+                let FailedResponse { failure, usage } = failed(client, Wire::Chat, &body).unwrap();
                 assert_eq!(usage, None);
                 assert_eq!((failure.status, failure.message.as_str()), (502, "the engine has melted"), "{body}");
             }

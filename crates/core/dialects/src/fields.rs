@@ -7,8 +7,8 @@ mod location;
 
 use crate::chat::Text;
 use crate::error::Error;
-use crate::json::{self, Cursor, Ends};
-use location::{Place, Step};
+use crate::json::{self, Cursor, ValueIndex};
+use location::{PathSegment, ValueLocation};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -28,14 +28,14 @@ const PATH_MAX: usize = 64;
 /// A JSON object whose fields are consumed one at a time.
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
-    place: Rc<Place<'a>>,
+    place: Rc<ValueLocation<'a>>,
     members: Vec<(Cow<'a, str>, &'a str)>,
 }
 
 /// A raw JSON value and its location in the request.
 #[derive(Debug)]
-pub(crate) struct At<'a> {
-    place: Place<'a>,
+pub(crate) struct JsonNode<'a> {
+    place: ValueLocation<'a>,
     pub(crate) raw: &'a str,
 }
 
@@ -44,21 +44,21 @@ impl<'a> Fields<'a> {
     ///
     /// # Errors
     /// Returns an error if `raw` is not an object.
-    pub(crate) fn of(at: impl Into<String>, raw: &'a str) -> Result<Self, Error> {
-        At::new(at, raw).fields()
+    pub(crate) fn parse(at: impl Into<String>, raw: &'a str) -> Result<Self, Error> {
+        JsonNode::new(at, raw).fields()
     }
 
     /// Parses `raw` as a protobuf JSON object, in which `snake_case` names are aliases for `camelCase` names.
     ///
     /// # Errors
     /// Returns an error if `raw` is not an object.
-    pub(crate) fn proto(at: impl Into<String>, raw: &'a str) -> Result<Self, Error> {
-        At::new(at, raw).message()
+    pub(crate) fn parse_proto(at: impl Into<String>, raw: &'a str) -> Result<Self, Error> {
+        JsonNode::new(at, raw).proto_fields()
     }
 
     /// Returns the path of a field of this object.
     pub(crate) fn path(&self, name: &str) -> String {
-        self.place.inner(Step::Member(name.to_owned().into())).to_string()
+        self.place.child(PathSegment::Member(name.to_owned().into())).to_string()
     }
 
     /// Consumes a field and returns its raw value. The last duplicate wins, and `null` is treated as absent.
@@ -71,46 +71,48 @@ impl<'a> Fields<'a> {
     }
 
     /// Consumes a field and returns its value together with its location.
-    pub(crate) fn value(&mut self, name: &str) -> Option<At<'a>> {
+    pub(crate) fn value(&mut self, name: &str) -> Option<JsonNode<'a>> {
         let (name, raw) = self.take_named(name)?;
-        Some(At { place: self.place.inner(Step::Member(name)), raw })
+        Some(JsonNode { place: self.place.child(PathSegment::Member(name)), raw })
     }
 
     /// Consumes a string field.
     pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Error> {
-        self.take(name).map(|raw| json::string(raw).ok_or_else(|| wrong(&self.path(name), "a string"))).transpose()
+        self.take(name).map(|raw| json::string(raw).ok_or_else(|| type_error(&self.path(name), "a string"))).transpose()
     }
 
     /// Consumes a required string field.
-    pub(crate) fn need_text(&mut self, name: &str) -> Result<String, Error> {
-        self.text(name)?.ok_or_else(|| self.missing(name))
+    pub(crate) fn require_text(&mut self, name: &str) -> Result<String, Error> {
+        self.text(name)?.ok_or_else(|| self.missing_error(name))
     }
 
     /// Consumes a string field that is forwarded without being decoded.
-    pub(crate) fn carried(&mut self, name: &str) -> Result<Option<Text>, Error> {
-        self.take(name).map(|raw| Text::of_value(raw).ok_or_else(|| wrong(&self.path(name), "a string"))).transpose()
+    pub(crate) fn raw_text(&mut self, name: &str) -> Result<Option<Text>, Error> {
+        self.take(name)
+            .map(|raw| Text::from_json(raw).ok_or_else(|| type_error(&self.path(name), "a string")))
+            .transpose()
     }
 
     /// Consumes a required string field that is forwarded without being decoded.
-    pub(crate) fn need_carried(&mut self, name: &str) -> Result<Text, Error> {
-        self.carried(name)?.ok_or_else(|| self.missing(name))
+    pub(crate) fn require_raw_text(&mut self, name: &str) -> Result<Text, Error> {
+        self.raw_text(name)?.ok_or_else(|| self.missing_error(name))
     }
 
     /// Consumes a boolean field.
     pub(crate) fn flag(&mut self, name: &str) -> Result<Option<bool>, Error> {
-        self.take(name).map(|raw| raw.parse().map_err(|_| wrong(&self.path(name), "a boolean"))).transpose()
+        self.take(name).map(|raw| raw.parse().map_err(|_| type_error(&self.path(name), "a boolean"))).transpose()
     }
 
     /// Consumes a numeric field.
     pub(crate) fn number(&mut self, name: &str) -> Result<Option<f64>, Error> {
         self.take(name)
-            .map(|raw| serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "a number")))
+            .map(|raw| serde_json::from_str(raw).map_err(|_| type_error(&self.path(name), "a number")))
             .transpose()
     }
 
     /// Consumes an integer field.
-    pub(crate) fn whole(&mut self, name: &str) -> Result<Option<i64>, Error> {
-        let read = |raw: &str| serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "an integer"));
+    pub(crate) fn integer(&mut self, name: &str) -> Result<Option<i64>, Error> {
+        let read = |raw: &str| serde_json::from_str(raw).map_err(|_| type_error(&self.path(name), "an integer"));
         match self.members.iter().rfind(|(other, _)| other == name) {
             Some((_, raw)) if *raw != "null" => {
                 let value = read(raw)?;
@@ -130,12 +132,12 @@ impl<'a> Fields<'a> {
     }
 
     /// Consumes a field that contains a protobuf JSON object.
-    pub(crate) fn message(&mut self, name: &str) -> Result<Option<Fields<'a>>, Error> {
-        self.value(name).map(|value| value.message()).transpose()
+    pub(crate) fn proto_object(&mut self, name: &str) -> Result<Option<Fields<'a>>, Error> {
+        self.value(name).map(|value| value.proto_fields()).transpose()
     }
 
     /// Consumes an array field. A missing field is treated as an empty array.
-    pub(crate) fn array(&mut self, name: &str) -> Result<Vec<At<'a>>, Error> {
+    pub(crate) fn array(&mut self, name: &str) -> Result<Vec<JsonNode<'a>>, Error> {
         self.value(name).map_or_else(|| Ok(Vec::new()), |value| value.elements())
     }
 
@@ -144,9 +146,9 @@ impl<'a> Fields<'a> {
         match self.take(name) {
             None => Ok(Vec::new()),
             Some(raw) if raw.starts_with('[') => {
-                serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "an array of strings"))
+                serde_json::from_str(raw).map_err(|_| type_error(&self.path(name), "an array of strings"))
             }
-            Some(raw) => Ok(vec![serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "a string"))?]),
+            Some(raw) => Ok(vec![serde_json::from_str(raw).map_err(|_| type_error(&self.path(name), "a string"))?]),
         }
     }
 
@@ -161,22 +163,22 @@ impl<'a> Fields<'a> {
     ///
     /// # Errors
     /// Returns an error that names the field if it has any other value.
-    pub(crate) fn refuse_unless(&mut self, name: &str, usual: &str) -> Result<(), Error> {
+    pub(crate) fn reject_unless(&mut self, name: &str, usual: &str) -> Result<(), Error> {
         match self.take(name) {
-            Some(raw) if raw != usual => Err(self.refused(name)),
+            Some(raw) if raw != usual => Err(self.unsupported_error(name)),
             _ => Ok(()),
         }
     }
 
     /// Returns the error for a missing field.
-    pub(crate) fn missing(&self, name: &str) -> Error {
+    pub(crate) fn missing_error(&self, name: &str) -> Error {
         let path = self.path(name);
         Error::invalid(path.clone(), format!("Missing required parameter: '{path}'."))
     }
 
     /// Returns the error for a field, or a value of that field, that cannot be translated.
-    pub(crate) fn refused(&self, name: &str) -> Error {
-        refused(self.path(name))
+    pub(crate) fn unsupported_error(&self, name: &str) -> Error {
+        unsupported_error(self.path(name))
     }
 
     /// Returns the error for a message whose role is not one of `supported`.
@@ -190,25 +192,25 @@ impl<'a> Fields<'a> {
     ///
     /// # Errors
     /// Returns an error if a non-null field was not consumed.
-    pub(crate) fn done(self) -> Result<(), Error> {
+    pub(crate) fn finish(self) -> Result<(), Error> {
         match self.members.iter().find(|(_, raw)| *raw != "null") {
-            Some((name, _)) => Err(refused(self.path(name))),
+            Some((name, _)) => Err(unsupported_error(self.path(name))),
             None => Ok(()),
         }
     }
 
     /// Finishes reading the object and records all unconsumed fields as omitted.
-    pub(crate) fn leave_rest(self) {
+    pub(crate) fn omit_rest(self) {
         for (name, _) in self.members.iter().filter(|(_, raw)| *raw != "null") {
-            self.leave(name);
+            self.omit(name);
         }
     }
 
     /// Records a field as omitted.
-    pub(crate) fn leave(&self, name: &str) {
+    pub(crate) fn omit(&self, name: &str) {
         let mut known = self.place.whole.left_out.borrow_mut();
         if known.len() < PATHS_MAX {
-            let path = plain(&self.path(name));
+            let path = sanitize_path(&self.path(name));
             if !known.contains(&path) {
                 known.push(path);
             }
@@ -216,22 +218,22 @@ impl<'a> Fields<'a> {
     }
 
     /// Finishes reading a request and returns the paths of all omitted fields, including fields of nested objects.
-    pub(crate) fn rest_left_out(self) -> impl Iterator<Item = Cow<'static, str>> {
+    pub(crate) fn into_omitted(self) -> impl Iterator<Item = Cow<'static, str>> {
         let whole = self.place.whole.clone();
-        self.leave_rest();
+        self.omit_rest();
         whole.left_out.take().into_iter().map(Cow::Owned)
     }
 }
 
-impl<'a> At<'a> {
+impl<'a> JsonNode<'a> {
     /// Creates a standalone value with the path `at`.
     pub(crate) fn new(at: impl Into<String>, raw: &'a str) -> Self {
-        Self { place: Place::top(at.into(), Ends::default()), raw }
+        Self { place: ValueLocation::root(at.into(), ValueIndex::default()), raw }
     }
 
     /// Creates the root value of a request that will be read in full.
-    pub(crate) fn request(body: &'a str) -> Self {
-        Self { place: Place::top(String::new(), Ends::of(body)), raw: body }
+    pub(crate) fn root(body: &'a str) -> Self {
+        Self { place: ValueLocation::root(String::new(), ValueIndex::build(body)), raw: body }
     }
 
     /// Returns the path of the value.
@@ -242,29 +244,34 @@ impl<'a> At<'a> {
     /// Parses the value as an object.
     pub(crate) fn fields(&self) -> Result<Fields<'a>, Error> {
         if self.place.depth > DEPTH_MAX {
-            return Err(wrong(&self.path(), "a less deeply nested value"));
+            return Err(type_error(&self.path(), "a less deeply nested value"));
         }
-        let members = Members::by(self.raw, &self.place.whole.ends);
-        let Members(members) = members.ok_or_else(|| wrong(&self.path(), "an object"))?;
+        let members = Members::parse_indexed(self.raw, &self.place.whole.ends);
+        let Members(members) = members.ok_or_else(|| type_error(&self.path(), "an object"))?;
         Ok(Fields { place: Rc::new(self.place.clone()), members })
     }
 
     /// Parses the value as a protobuf JSON object.
-    pub(crate) fn message(&self) -> Result<Fields<'a>, Error> {
+    pub(crate) fn proto_fields(&self) -> Result<Fields<'a>, Error> {
         let mut fields = self.fields()?;
         for (name, _) in &mut fields.members {
             if name.contains('_') {
-                *name = Cow::Owned(camel(name));
+                *name = Cow::Owned(to_camel_case(name));
             }
         }
         Ok(fields)
     }
 
     /// Parses the value as an array and returns its elements.
-    pub(crate) fn elements(&self) -> Result<Vec<At<'a>>, Error> {
-        let values = json::elements(self.raw, &self.place.whole.ends).ok_or_else(|| wrong(&self.path(), "an array"))?;
+    pub(crate) fn elements(&self) -> Result<Vec<JsonNode<'a>>, Error> {
+        let values =
+            json::elements(self.raw, &self.place.whole.ends).ok_or_else(|| type_error(&self.path(), "an array"))?;
         let array = Rc::new(self.place.clone());
-        Ok(values.into_iter().enumerate().map(|(at, raw)| At { place: array.inner(Step::Element(at)), raw }).collect())
+        Ok(values
+            .into_iter()
+            .enumerate()
+            .map(|(at, raw)| JsonNode { place: array.child(PathSegment::Element(at)), raw })
+            .collect())
     }
 
     /// Returns the decoded string, or `None` if the value is not a string.
@@ -274,22 +281,22 @@ impl<'a> At<'a> {
 
     /// Returns the value as undecoded text, for fields that accept either a string or an array of parts.
     pub(crate) fn content(&self) -> Result<Text, Error> {
-        Text::of_value(self.raw).ok_or_else(|| wrong(&self.path(), "a string or an array"))
+        Text::from_json(self.raw).ok_or_else(|| type_error(&self.path(), "a string or an array"))
     }
 }
 
 /// Returns the `type` field of an object.
-pub(crate) fn of_type(value: &At<'_>) -> Option<String> {
+pub(crate) fn type_field(value: &JsonNode<'_>) -> Option<String> {
     value.fields().ok()?.text("type").ok()?
 }
 
 /// Parses `raw` as an array and returns its elements.
-pub(crate) fn elements<'a>(at: &str, raw: &'a str) -> Result<Vec<At<'a>>, Error> {
-    At::new(at, raw).elements()
+pub(crate) fn elements<'a>(at: &str, raw: &'a str) -> Result<Vec<JsonNode<'a>>, Error> {
+    JsonNode::new(at, raw).elements()
 }
 
 /// Returns `path` without array indexes, using only characters that are valid in an HTTP header.
-fn plain(path: &str) -> String {
+fn sanitize_path(path: &str) -> String {
     let mut is_place = false;
     let kept = path.chars().filter(|c| {
         is_place = (is_place || *c == '[') && *c != ']';
@@ -299,13 +306,13 @@ fn plain(path: &str) -> String {
 }
 
 /// Returns the error for a field of the wrong type.
-pub(crate) fn wrong(at: &str, expected: &str) -> Error {
+pub(crate) fn type_error(at: &str, expected: &str) -> Error {
     let at = if at.is_empty() { "the request body" } else { at };
     Error::invalid(at.to_owned(), format!("Invalid type for '{at}': expected {expected}."))
 }
 
 /// Returns the error for a field that cannot be translated for the model's provider.
-pub(crate) fn refused(at: impl Into<String>) -> Error {
+pub(crate) fn unsupported_error(at: impl Into<String>) -> Error {
     let at = at.into();
     let message = format!(
         "'{at}' cannot be translated to the API format of this model's provider. Remove it, or use another model."
@@ -314,7 +321,7 @@ pub(crate) fn refused(at: impl Into<String>) -> Error {
 }
 
 /// Converts a name to camel case, e.g. `a_b_c` to `aBC`.
-pub(crate) fn camel(name: &str) -> String {
+pub(crate) fn to_camel_case(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     let mut up = false;
     for c in name.chars() {
@@ -333,23 +340,23 @@ pub(crate) struct Members<'a>(pub(crate) Vec<(Cow<'a, str>, &'a str)>);
 
 impl<'a> Members<'a> {
     /// Parses `raw` as an object. This is faster than serde on long strings, but does not report why parsing failed.
-    pub(crate) fn of(raw: &'a str) -> Option<Self> {
-        Self::by(raw, &Ends::default())
+    pub(crate) fn parse(raw: &'a str) -> Option<Self> {
+        Self::parse_indexed(raw, &ValueIndex::default())
     }
 
-    fn by(raw: &'a str, ends: &Ends) -> Option<Self> {
+    fn parse_indexed(raw: &'a str, ends: &ValueIndex) -> Option<Self> {
         let mut cursor = Cursor::new(raw);
         let mut members = Vec::with_capacity(8);
         cursor.object(|cursor, name| {
-            members.push((name.text()?, cursor.value_by(ends)?));
+            members.push((name.decode()?, cursor.value_indexed(ends)?));
             Some(())
         })?;
         cursor.end().map(|()| Self(members))
     }
 
     /// Parses a request body as an object, like [`Self::of`].
-    pub(crate) fn of_body(body: &'a [u8]) -> Option<Self> {
-        Self::of(simdutf8::basic::from_utf8(body).ok()?)
+    pub(crate) fn from_body(body: &'a [u8]) -> Option<Self> {
+        Self::parse(simdutf8::basic::from_utf8(body).ok()?)
     }
 }
 
@@ -401,11 +408,11 @@ mod tests {
 
     #[test]
     fn unconsumed_fields_are_rejected_by_path() {
-        let mut top = Fields::of("", r#"{"a":{"b":1,"c":null},"d":"x"}"#).unwrap();
+        let mut top = Fields::parse("", r#"{"a":{"b":1,"c":null},"d":"x"}"#).unwrap();
         let inner = top.object("a").unwrap().unwrap();
         assert_eq!(top.text("d").unwrap().as_deref(), Some("x"));
-        top.done().unwrap();
-        let Err(Error::Invalid { message, param }) = inner.done() else { panic!("taken") };
+        top.finish().unwrap();
+        let Err(Error::Invalid { message, param }) = inner.finish() else { panic!("taken") };
         assert_eq!(param.as_deref(), Some("a.b"));
         assert_eq!(
             message,
@@ -415,17 +422,17 @@ mod tests {
 
     #[test]
     fn both_protobuf_spellings_are_equivalent() {
-        let mut fields = Fields::proto("", r#"{"max_output_tokens":3,"topP":0.5}"#).unwrap();
-        assert_eq!(fields.whole("maxOutputTokens").unwrap(), Some(3));
+        let mut fields = Fields::parse_proto("", r#"{"max_output_tokens":3,"topP":0.5}"#).unwrap();
+        assert_eq!(fields.integer("maxOutputTokens").unwrap(), Some(3));
         assert_eq!(fields.number("topP").unwrap(), Some(0.5));
-        assert_eq!(camel("_a_b"), "aB");
+        assert_eq!(to_camel_case("_a_b"), "aB");
     }
 
     #[test]
     fn deep_values_are_skipped_without_recursion() {
         let deep = format!(r#"{{"a":{}{},"b":1}}"#, "[".repeat(100_000), "]".repeat(100_000));
-        let mut fields = Fields::of("", &deep).unwrap();
+        let mut fields = Fields::parse("", &deep).unwrap();
         assert!(fields.take("a").is_some());
-        assert_eq!(fields.whole("b").unwrap(), Some(1));
+        assert_eq!(fields.integer("b").unwrap(), Some(1));
     }
 }

@@ -6,10 +6,10 @@
 //! This module also loads the fixtures. Each fixture has an input in one API format and the expected translations.
 
 use super::*;
-use crate::chat::Changes;
-use crate::chat::{AnswerSummary, Keep};
+use crate::chat::RequestChanges;
+use crate::chat::{EventAction, ResponseSummary};
 use crate::openai::summary;
-use crate::sse::{Judge, Scanner};
+use crate::sse::{EventInspector, Scanner};
 use crate::tokens::Meter;
 use crate::tokens::Tokenizer;
 use bytes::Bytes;
@@ -43,7 +43,7 @@ pub(crate) struct Case {
 }
 
 /// Parses a fixture file.
-pub(crate) fn cases(text: &str) -> Vec<Case> {
+pub(crate) fn parse_cases(text: &str) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for line in text.lines() {
         if let Some(name) = line.strip_prefix("== ") {
@@ -63,7 +63,7 @@ pub(crate) fn cases(text: &str) -> Vec<Case> {
 }
 
 /// Merges the fields of one test case into the base object from the top of the fixture file.
-pub(crate) fn merged(base: &str, more: &str) -> String {
+pub(crate) fn merge_case(base: &str, more: &str) -> String {
     let read = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).expect("a fixture is an object");
     let mut all = read(base);
     all.extend(read(more));
@@ -81,10 +81,10 @@ pub fn seeds(folder: &str, dialect: &str) -> Vec<String> {
     }
     let path = format!("src/tests/fixtures/{folder}/{dialect}.txt");
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("there are fixtures");
-    let mut said: Vec<(String, String)> = cases(&text).into_iter().map(|case| (case.name, case.said)).collect();
+    let mut said: Vec<(String, String)> = parse_cases(&text).into_iter().map(|case| (case.name, case.said)).collect();
     if said[0].0 == "base" {
         let base = said.remove(0).1;
-        said.iter_mut().for_each(|(_, said)| *said = merged(&base, said));
+        said.iter_mut().for_each(|(_, said)| *said = merge_case(&base, said));
     }
     said.into_iter().map(|(_, said)| said.trim_end().to_owned()).collect()
 }
@@ -99,11 +99,11 @@ fn assert_json(text: &[u8], from: &str, to: &str) {
     assert!(is_json, "{from} to {to}: {}", String::from_utf8_lossy(text));
 }
 
-fn meta() -> Meta {
+fn meta() -> ResponseMeta {
     let echo = Vec::new();
     let namespaces = Vec::new();
     let custom = Vec::new();
-    Meta {
+    ResponseMeta {
         id: "1".into(),
         created_s: 1,
         prompt_tokens: 0,
@@ -123,25 +123,25 @@ fn meta() -> Meta {
 pub fn request(dialect: &str, bytes: &[u8]) {
     let wire = wire(dialect);
     let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-    let Ok(asked) = Wire::head(&Route { model, ..Route::of(wire) }, bytes) else { return };
+    let Ok(asked) = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, bytes) else { return };
     asked.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
     let body = Bytes::copy_from_slice(bytes);
     for (name, to) in NAMES {
         let output_max = asked.head.output_max;
-        let changes = Changes {
+        let changes = RequestChanges {
             model: "up",
             output_max,
             output_field: "max_tokens",
-            profile: models::Profile::of(to, None, "up"),
-            caching: chat::Caching::Off,
+            profile: models::Profile::lookup(to, None, "up"),
+            caching: chat::PromptCaching::Off,
         };
-        if let Ok(out) = outgoing(&asked, &body, to, changes) {
-            assert_json(&out.body.joined(), dialect, name);
+        if let Ok(out) = build_upstream_body(&asked, &body, to, changes) {
+            assert_json(&out.body.to_bytes(), dialect, name);
         }
     }
     // Both calls are allowed to fail.
-    let _ = responses::items::continued(bytes, &["{}".to_owned()]);
-    let _ = responses::items::of_request(bytes, "s");
+    let _ = responses::items::prepend_history(bytes, &["{}".to_owned()]);
+    let _ = responses::items::from_request(bytes, "s");
 }
 
 /// Parses arbitrary bytes as an embeddings request and as an embeddings response, in each format.
@@ -153,22 +153,22 @@ pub fn embeddings(bytes: &[u8]) {
     let body = Bytes::copy_from_slice(bytes);
     let usage = embed::usage(bytes).unwrap_or_default();
     for from in forms {
-        let asked = Wire::head(&Route { model: Some("m".into()), ..Route::of(from) }, bytes);
+        let asked = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, bytes);
         for to in forms {
-            if let Ok(answer) = embed::answer(to, from, bytes, "m", &usage, bytes.len().is_multiple_of(2)) {
+            if let Ok(answer) = embed::translate_response(to, from, bytes, "m", &usage, bytes.len().is_multiple_of(2)) {
                 assert_json(&answer, "an answer", "embeddings");
             }
             let Ok(asked) = &asked else { continue };
             asked.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
-            let changes = Changes {
+            let changes = RequestChanges {
                 model: "up",
                 output_max: None,
                 output_field: "max_tokens",
-                profile: models::Profile::of(to, None, "up"),
-                caching: chat::Caching::Off,
+                profile: models::Profile::lookup(to, None, "up"),
+                caching: chat::PromptCaching::Off,
             };
-            if let Ok(out) = outgoing(asked, &body, to, changes) {
-                assert_json(&out.body.joined(), "a request", "embeddings");
+            if let Ok(out) = build_upstream_body(asked, &body, to, changes) {
+                assert_json(&out.body.to_bytes(), "a request", "embeddings");
             }
         }
     }
@@ -178,16 +178,16 @@ pub fn embeddings(bytes: &[u8]) {
 ///
 /// # Panics
 /// Panics if the input exposes a bug in the gateway.
-pub fn answer(dialect: &str, bytes: &[u8]) {
+pub fn response(dialect: &str, bytes: &[u8]) {
     let wire = wire(dialect);
-    failure(wire.family(), 0, bytes);
+    parse_error(wire.family(), 0, bytes);
     let mut events = Vec::new();
-    if Reader::new(wire, "s").answer(bytes, &mut events).is_err() {
+    if Reader::new(wire, "s").parse_response(bytes, &mut events).is_err() {
         return;
     }
-    let answer = Answer::of(events);
+    let answer = ModelResponse::from_events(events);
     for (name, to) in NAMES {
-        assert_json(&write_answer(to, &answer, &meta()), dialect, name);
+        assert_json(&write_response(to, &answer, &meta()), dialect, name);
     }
 }
 
@@ -198,12 +198,12 @@ pub fn answer(dialect: &str, bytes: &[u8]) {
 /// Panics if the input exposes a bug in the gateway.
 pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
     let wire = wire(dialect);
-    let events = listen(wire, bytes, cuts);
-    assert_eq!(events, listen(wire, bytes, &[]), "how it is cut makes a difference");
+    let events = parse_stream(wire, bytes, cuts);
+    assert_eq!(events, parse_stream(wire, bytes, &[]), "how it is cut makes a difference");
     for (name, to) in NAMES {
         let mut writer = Writer::new(to, meta());
         let mut out = Vec::new();
-        events.iter().for_each(|event| writer.event(event.clone(), &mut out));
+        events.iter().for_each(|event| writer.write_event(event.clone(), &mut out));
         writer.end(&mut out);
         let text = String::from_utf8(out).expect("what is written is text");
         let data = text.lines().filter_map(|line| line.strip_prefix("data: ")).filter(|data| *data != "[DONE]");
@@ -215,14 +215,14 @@ pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
 struct StreamCheck {
     reader: Reader,
     events: Vec<Event>,
-    seen: AnswerSummary,
+    seen: ResponseSummary,
     broken: bool,
 }
 
-impl Judge for StreamCheck {
-    fn judge(&mut self, data: &[u8]) -> Keep {
+impl EventInspector for StreamCheck {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
         if !self.broken {
-            self.broken = self.reader.event(data, &mut self.events).is_err();
+            self.broken = self.reader.parse_event(data, &mut self.events).is_err();
         }
         summary::read_event(data, true, &mut self.seen)
     }
@@ -232,8 +232,8 @@ impl Judge for StreamCheck {
     }
 }
 
-fn listen(wire: Wire, bytes: &[u8], cuts: &[usize]) -> Vec<Event> {
-    let seen = AnswerSummary::new(Meter::new(Tokenizer::Bytes));
+fn parse_stream(wire: Wire, bytes: &[u8], cuts: &[usize]) -> Vec<Event> {
+    let seen = ResponseSummary::new(Meter::new(Tokenizer::Bytes));
     let mut listening = StreamCheck { reader: Reader::new(wire, "s"), events: Vec::new(), seen, broken: false };
     let mut scanner = Scanner::new(EVENT_BYTES_MAX);
     let mut at: Vec<usize> = cuts.iter().map(|cut| cut % (bytes.len() + 1)).collect();

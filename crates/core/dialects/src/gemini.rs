@@ -9,40 +9,40 @@ pub(crate) mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::request_outline::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, FieldNames, RequestOutline, TopField};
 use crate::error::Error;
 
-struct Contents;
+struct GenerateFields;
 
-impl Names for Contents {
+impl FieldNames for GenerateFields {
     const PROMPT: &'static str = "contents";
     const HAS_MODEL: bool = false;
 
-    fn named(name: &str) -> Option<Top> {
+    fn classify(name: &str) -> Option<TopField> {
         Some(match name {
-            "contents" => Top::Prompt("contents"),
-            "systemInstruction" | "system_instruction" => Top::Prompt("systemInstruction"),
-            "generationConfig" | "generation_config" => Top::Generation,
-            "tools" => Top::Schema("tools"),
-            "serviceTier" | "service_tier" => Top::Other("serviceTier"),
-            "cachedContent" | "cached_content" => Top::Other("cachedContent"),
+            "contents" => TopField::Prompt("contents"),
+            "systemInstruction" | "system_instruction" => TopField::Prompt("systemInstruction"),
+            "generationConfig" | "generation_config" => TopField::Generation,
+            "tools" => TopField::Schema("tools"),
+            "serviceTier" | "service_tier" => TopField::Other("serviceTier"),
+            "cachedContent" | "cached_content" => TopField::Other("cachedContent"),
             _ => return None,
         })
     }
 }
 
-struct Counted;
+struct CountTokensFields;
 
-impl Names for Counted {
+impl FieldNames for CountTokensFields {
     const PROMPT: &'static str = "contents";
     const IS_LIST: bool = false;
     const HAS_MODEL: bool = false;
 
-    fn named(name: &str) -> Option<Top> {
+    fn classify(name: &str) -> Option<TopField> {
         match name {
             // This field wraps a complete request when more than `contents` is to be counted.
-            "generateContentRequest" | "generate_content_request" => Some(Top::Prompt("contents")),
-            name => Contents::named(name),
+            "generateContentRequest" | "generate_content_request" => Some(TopField::Prompt("contents")),
+            name => GenerateFields::classify(name),
         }
     }
 }
@@ -51,14 +51,14 @@ impl Names for Counted {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    request_outline::read::<Contents>(Wire::Gemini, body)
+pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
+    request_outline::read::<GenerateFields>(Wire::Gemini, body)
 }
 
 /// Parses the outline of a token counting request.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub fn head_to_count(body: &[u8]) -> Result<RequestOutline, Error> {
-    request_outline::read::<Counted>(Wire::Gemini, body)
+pub fn parse_count_outline(body: &[u8]) -> Result<RequestOutline, Error> {
+    request_outline::read::<CountTokensFields>(Wire::Gemini, body)
 }

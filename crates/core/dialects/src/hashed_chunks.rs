@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) const BYTES_MIN: usize = 4 << 10;
 
 /// The number of leading bytes used as the lookup key for a stretch.
-const BEGINNING: usize = BYTES_MIN - 32;
+const KEY_BYTES: usize = BYTES_MIN - 32;
 
 const SLOTS: usize = 1 << 15;
 
@@ -26,80 +26,80 @@ const LENGTH_BITS: u32 = 16;
 ///
 /// Each slot has 48 bits of the hash above 16 bits of the length, and 0 means empty. The hash is keyed, so a client
 /// cannot craft different bytes that match an entry.
-static SOUND: LazyLock<Box<[AtomicU64]>> = LazyLock::new(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
+static VALIDATED_CHUNKS: LazyLock<Box<[AtomicU64]>> = LazyLock::new(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
 
 /// The positions at which the arrays of a request are split. Appending turns does not move earlier cuts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cuts(Vec<Cut>);
+pub(crate) struct ChunkBoundaries(Vec<ChunkBoundary>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Cut {
+struct ChunkBoundary {
     /// The offset of the comma at the cut.
     at: usize,
     /// The hash of the stretch since the previous cut, if available.
     hash: Option<TextHash>,
 }
 
-impl Cuts {
+impl ChunkBoundaries {
     /// Handles a comma between the elements of an array that has been validated up to that comma.
     ///
     /// Returns the offset of the comma to resume from. This is a later comma if the elements before it are in the
     /// cache.
-    pub(crate) fn note(&mut self, text: &[u8], start: usize, mut at: usize) -> usize {
+    pub(crate) fn handle_comma(&mut self, text: &[u8], start: usize, mut at: usize) -> usize {
         let last = self.0.last().map_or(0, |cut| cut.at);
         if at < last + BYTES_MIN {
             return at;
         }
-        let hash = (last > start).then(|| remember(&text[last + 1..at])).flatten();
-        self.0.push(Cut { at, hash });
-        while let Some((length, hash)) = recall(&text[at + 1..]) {
+        let hash = (last > start).then(|| cache_chunk(&text[last + 1..at])).flatten();
+        self.0.push(ChunkBoundary { at, hash });
+        while let Some((length, hash)) = lookup_chunk(&text[at + 1..]) {
             at += 1 + length;
-            self.0.push(Cut { at, hash: Some(hash) });
+            self.0.push(ChunkBoundary { at, hash: Some(hash) });
         }
         at
     }
 
     /// Splits a field's value into stretches. Yields the entire value if it has no cuts, and runs of its elements
     /// otherwise.
-    pub(crate) fn stretches(&self, value: &Range<usize>) -> impl Iterator<Item = (Range<usize>, Option<TextHash>)> {
+    pub(crate) fn chunks(&self, value: &Range<usize>) -> impl Iterator<Item = (Range<usize>, Option<TextHash>)> {
         let place = |at: usize| self.0.partition_point(|cut| cut.at < at);
         let cuts = &self.0[place(value.start)..place(value.end)];
         let bracket = usize::from(!cuts.is_empty());
         let starts = [value.start + bracket].into_iter().chain(cuts.iter().map(|cut| cut.at + 1));
-        let ends = cuts.iter().copied().chain([Cut { at: value.end - bracket, hash: None }]);
+        let ends = cuts.iter().copied().chain([ChunkBoundary { at: value.end - bracket, hash: None }]);
         starts.zip(ends).map(|(start, end)| (start..end.at, end.hash))
     }
 }
 
 /// Caches a validated stretch and returns its hash, unless the stretch is too long.
-fn remember(stretch: &[u8]) -> Option<TextHash> {
+fn cache_chunk(stretch: &[u8]) -> Option<TextHash> {
     let length = u16::try_from(stretch.len()).ok()?;
-    let (slot, hash) = begun(stretch)?;
-    let hash = hash(&stretch[BEGINNING..]);
-    slot.store(entry(hash, length), Ordering::Relaxed);
+    let (slot, hash) = find_slot(stretch)?;
+    let hash = hash(&stretch[KEY_BYTES..]);
+    slot.store(pack_entry(hash, length), Ordering::Relaxed);
     Some(hash)
 }
 
 /// Returns the length and hash of the stretch at the start of `bytes`, if it is cached and followed by a comma.
-fn recall(bytes: &[u8]) -> Option<(usize, TextHash)> {
-    let (slot, hash) = begun(bytes)?;
+fn lookup_chunk(bytes: &[u8]) -> Option<(usize, TextHash)> {
+    let (slot, hash) = find_slot(bytes)?;
     let found = slot.load(Ordering::Relaxed);
     let length = found as u16;
-    let (b',', rest) = bytes.get(BEGINNING..=usize::from(length))?.split_last()? else { return None };
+    let (b',', rest) = bytes.get(KEY_BYTES..=usize::from(length))?.split_last()? else { return None };
     let hash = hash(rest);
-    (entry(hash, length) == found).then_some((length.into(), hash))
+    (pack_entry(hash, length) == found).then_some((length.into(), hash))
 }
 
 /// Returns the cache slot for the stretch at the start of `bytes`, and a closure that completes its hash from the
 /// remaining bytes.
-fn begun(bytes: &[u8]) -> Option<(&'static AtomicU64, impl FnOnce(&[u8]) -> TextHash)> {
+fn find_slot(bytes: &[u8]) -> Option<(&'static AtomicU64, impl FnOnce(&[u8]) -> TextHash)> {
     let mut hasher = hasher();
-    hasher.append(bytes.get(..BEGINNING)?);
-    let slot = &SOUND[hasher.clone().finalize64() as usize % SLOTS];
+    hasher.append(bytes.get(..KEY_BYTES)?);
+    let slot = &VALIDATED_CHUNKS[hasher.clone().finalize64() as usize % SLOTS];
     Some((slot, move |rest: &[u8]| TextHash(hasher.hash64(rest))))
 }
 
-fn entry(TextHash(hash): TextHash, length: u16) -> u64 {
+fn pack_entry(TextHash(hash): TextHash, length: u16) -> u64 {
     hash >> LENGTH_BITS << LENGTH_BITS | u64::from(length)
 }
 
@@ -118,12 +118,12 @@ mod tests {
     }
 
     /// Returns the cuts of `text` if it is valid JSON, and the number of bytes that were skipped.
-    fn read(text: &str) -> (Option<Cuts>, usize) {
-        let mut cuts = Cuts::default();
+    fn read(text: &str) -> (Option<ChunkBoundaries>, usize) {
+        let mut cuts = ChunkBoundaries::default();
         let mut skipped = 0;
         let mut cursor = Cursor::new(text);
         let value = cursor.value_with(|start, at| {
-            let to = cuts.note(text.as_bytes(), start, at);
+            let to = cuts.handle_comma(text.as_bytes(), start, at);
             skipped += to - at;
             to
         });
@@ -138,8 +138,8 @@ mod tests {
         let (second, later) = read(&text);
         assert_eq!((at_first, &first), (0, &second));
         assert!((100_000..200_000).contains(&later), "{later}: all but the long ones");
-        for (stretch, hash) in second.unwrap().stretches(&(0..text.len())) {
-            assert!(hash.is_none_or(|hash| hash == TextHash::of(&text.as_bytes()[stretch])));
+        for (stretch, hash) in second.unwrap().chunks(&(0..text.len())) {
+            assert!(hash.is_none_or(|hash| hash == TextHash::new(&text.as_bytes()[stretch])));
         }
     }
 

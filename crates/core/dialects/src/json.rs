@@ -3,10 +3,10 @@
 mod cursor;
 mod value_index;
 
-pub(crate) use cursor::{Cursor, Written};
-pub(crate) use value_index::Ends;
+pub(crate) use cursor::{Cursor, RawString};
+pub(crate) use value_index::ValueIndex;
 
-use crate::tokens::Piece;
+use crate::tokens::TokenSource;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -27,7 +27,7 @@ pub struct Member<'a, F> {
 /// A set of field names to extract from an object. Other fields are skipped.
 pub trait Field: Sized {
     /// Returns the field with the given unescaped name, or `None` if the name is not recognized.
-    fn named(name: &str) -> Option<Self>;
+    fn from_name(name: &str) -> Option<Self>;
 }
 
 /// Returns the recognized fields of the object `text` in order, including duplicates.
@@ -46,7 +46,7 @@ pub(crate) fn members_with<F: Field>(
     let mut found = Vec::with_capacity(8);
     let mut cursor = Cursor::new(text);
     let read = cursor.object(|cursor, name| {
-        let field = F::named(&name.text()?);
+        let field = F::from_name(&name.decode()?);
         let raw = cursor.value_with(&mut comma)?;
         found.extend(field.map(|field| Member { field, raw }));
         Some(())
@@ -56,20 +56,20 @@ pub(crate) fn members_with<F: Field>(
     }
     // Parse again with serde, which reports the cause and position of the error.
     let crate::fields::Members(members) = serde_json::from_str(text)?;
-    let known = members.into_iter().filter_map(|(name, raw)| F::named(&name).map(|field| Member { field, raw }));
+    let known = members.into_iter().filter_map(|(name, raw)| F::from_name(&name).map(|field| Member { field, raw }));
     Ok(known.collect())
 }
 
 /// Returns the raw elements of the array `raw`.
-pub(crate) fn elements<'a>(raw: &'a str, ends: &Ends) -> Option<Vec<&'a str>> {
+pub(crate) fn elements<'a>(raw: &'a str, ends: &ValueIndex) -> Option<Vec<&'a str>> {
     let mut cursor = Cursor::new(raw);
     let mut values = Vec::new();
-    cursor.array(|cursor| cursor.value_by(ends).map(|value| values.push(value)))?;
+    cursor.array(|cursor| cursor.value_indexed(ends).map(|value| values.push(value)))?;
     cursor.end().map(|()| values)
 }
 
 /// Iterates lazily over the raw elements of the valid JSON array `raw`. Yields nothing if `raw` is not an array.
-pub fn first_elements(raw: &str) -> impl Iterator<Item = &str> {
+pub fn iter_elements(raw: &str) -> impl Iterator<Item = &str> {
     let mut cursor = Cursor::new(raw.strip_prefix('[').unwrap_or_default());
     std::iter::from_fn(move || cursor.value().inspect(|_| _ = cursor.comma()))
 }
@@ -79,7 +79,7 @@ pub(crate) fn string(raw: &str) -> Option<String> {
     let mut cursor = Cursor::new(raw);
     let written = cursor.string()?;
     cursor.end()?;
-    written.text().map(Cow::into_owned)
+    written.decode().map(Cow::into_owned)
 }
 
 /// Deserializes a value from an upstream.
@@ -90,19 +90,19 @@ pub(crate) fn read<'a, T: Deserialize<'a>>(text: &'a str, repaired: &'a mut Stri
     if let Ok(value) = serde_json::from_str(text) {
         return Some(value);
     }
-    *repaired = crate::shape::tree(text)?.to_string();
+    *repaired = crate::shape::parse_tree(text)?.to_string();
     serde_json::from_str(repaired).ok()
 }
 
 /// Deserializes a field leniently. A value of the wrong type is treated as absent.
-pub(crate) fn soft<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+pub(crate) fn lenient<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     let raw = <&RawValue>::deserialize(deserializer)?;
     Ok(serde_json::from_str::<Option<T>>(raw.get()).ok().flatten())
 }
 
 /// Reads a provider's field as a tree. A field with too many values is treated as absent.
 pub(crate) fn small_tree<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<serde_json::Value>, D::Error> {
-    Ok(Option::<&RawValue>::deserialize(deserializer)?.and_then(|raw| crate::shape::tree(raw.get())))
+    Ok(Option::<&RawValue>::deserialize(deserializer)?.and_then(|raw| crate::shape::parse_tree(raw.get())))
 }
 
 /// Returns the byte range of `part` within `whole`. `part` must be a slice of `whole`.
@@ -119,65 +119,65 @@ pub fn is_object(body: &[u8]) -> bool {
 /// Passes every text in a JSON value to `sink`, skipping IDs, roles and types.
 ///
 /// A value that is malformed or nested too deeply is passed as raw text, so that the token count errs on the high side.
-pub fn texts(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
-    written(raw, &mut |piece| match piece {
-        Piece::Escaped(text) => sink(Piece::Text(&unescaped(text))),
+pub fn visit_texts(raw: &str, sink: &mut dyn FnMut(TokenSource<'_>)) {
+    visit_raw_texts(raw, &mut |piece| match piece {
+        TokenSource::Escaped(text) => sink(TokenSource::Text(&unescape(text))),
         other => sink(other),
     });
 }
 
-/// Works like [`texts`], but does not decode strings that contain escapes. Also accepts several comma-separated values.
-pub(crate) fn written(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
+/// Works like [`visit_texts`], but does not decode strings that contain escapes. Also accepts several comma-separated values.
+pub(crate) fn visit_raw_texts(raw: &str, sink: &mut dyn FnMut(TokenSource<'_>)) {
     let mut cursor = Cursor::new(raw);
-    while pieces(&mut cursor, DEPTH_MAX, sink).is_some() {
+    while visit_value(&mut cursor, DEPTH_MAX, sink).is_some() {
         if !cursor.comma() {
             return;
         }
     }
-    sink(Piece::Text(raw));
+    sink(TokenSource::Text(raw));
 }
 
 /// Decodes a JSON string literal. A malformed literal is returned unchanged.
-pub(crate) fn unescaped(raw: &str) -> Cow<'_, str> {
-    Written::Escaped(raw).text().unwrap_or(Cow::Borrowed(raw))
+pub(crate) fn unescape(raw: &str) -> Cow<'_, str> {
+    RawString::Escaped(raw).decode().unwrap_or(Cow::Borrowed(raw))
 }
 
 /// Traverses one value and passes its texts to `sink`. Strings that contain escapes are not decoded.
-pub(crate) fn pieces(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn FnMut(Piece<'_>)) -> Option<()> {
+pub(crate) fn visit_value(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn FnMut(TokenSource<'_>)) -> Option<()> {
     let depth = depth.checked_sub(1)?;
     match cursor.peek()? {
         b'"' => sink(match cursor.string()? {
-            Written::Plain(text) => Piece::Text(text),
-            Written::Escaped(text) => Piece::Escaped(text),
+            RawString::Plain(text) => TokenSource::Text(text),
+            RawString::Escaped(text) => TokenSource::Escaped(text),
         }),
-        b'[' => cursor.array(|cursor| pieces(cursor, depth, sink))?,
+        b'[' => cursor.array(|cursor| visit_value(cursor, depth, sink))?,
         b'{' => cursor.object(|cursor, name| {
-            let meaning = Meaning::of(&name.text()?);
-            if let Meaning::Content = meaning {
-                return pieces(cursor, depth, sink);
+            let meaning = FieldKind::from_name(&name.decode()?);
+            if let FieldKind::Content = meaning {
+                return visit_value(cursor, depth, sink);
             }
             let raw = cursor.value()?;
             match meaning {
-                Meaning::Role => sink(Piece::Message),
-                Meaning::Image => sink(Piece::Image),
-                Meaning::Blob => sink(Piece::Opaque(if raw == "null" { 0 } else { raw.len() })),
-                Meaning::Source => sink(source(raw)),
-                Meaning::Raw => sink(Piece::Text(raw)),
-                Meaning::Mark | Meaning::Content => {}
+                FieldKind::Role => sink(TokenSource::Message),
+                FieldKind::Image => sink(TokenSource::Image),
+                FieldKind::Blob => sink(TokenSource::Opaque(if raw == "null" { 0 } else { raw.len() })),
+                FieldKind::Source => sink(classify_source(raw)),
+                FieldKind::Raw => sink(TokenSource::Text(raw)),
+                FieldKind::Mark | FieldKind::Content => {}
             }
             Some(())
         })?,
         first => {
             cursor.value()?;
             if first == b'-' || first.is_ascii_digit() {
-                sink(Piece::Opaque(8));
+                sink(TokenSource::Opaque(8));
             }
         }
     }
     Some(())
 }
 
-enum Meaning {
+enum FieldKind {
     Role,
     Mark,
     Image,
@@ -190,23 +190,23 @@ enum Meaning {
 }
 
 /// Classifies a source by its media type, which appears near the start or the end of the value.
-fn source(raw: &str) -> Piece<'_> {
+fn classify_source(raw: &str) -> TokenSource<'_> {
     let near = |word: &str| {
         let head = &raw[..raw.floor_char_boundary(200)];
         let tail = &raw[raw.ceil_char_boundary(raw.len().saturating_sub(200))..];
         head.contains(word) || tail.contains(word)
     };
     if near("text/") {
-        Piece::Text(raw)
+        TokenSource::Text(raw)
     } else if near("application/") || near("audio/") || near("video/") {
-        Piece::Opaque(raw.len())
+        TokenSource::Opaque(raw.len())
     } else {
-        Piece::Image
+        TokenSource::Image
     }
 }
 
-impl Meaning {
-    fn of(name: &str) -> Self {
+impl FieldKind {
+    fn from_name(name: &str) -> Self {
         match name {
             "role" => Self::Role,
             "type" | "id" | "tool_call_id" | "tool_use_id" | "call_id" | "index" | "detail" | "cache_control"

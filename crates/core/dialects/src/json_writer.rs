@@ -24,7 +24,10 @@ pub(crate) fn object(out: &mut Vec<u8>, write: impl FnOnce(&mut Object<'_>)) {
 }
 
 /// Builds a request body with an estimated size of `bytes`, or returns the error from `write`.
-pub(crate) fn request<E>(bytes: usize, write: impl FnOnce(&mut Object<'_>) -> Result<(), E>) -> Result<Vec<u8>, E> {
+pub(crate) fn build_request<E>(
+    bytes: usize,
+    write: impl FnOnce(&mut Object<'_>) -> Result<(), E>,
+) -> Result<Vec<u8>, E> {
     let mut out = Vec::with_capacity(bytes);
     let mut written = Ok(());
     object(&mut out, |o| written = write(o));
@@ -47,7 +50,7 @@ pub(crate) fn array_text(write: impl FnOnce(&mut Array<'_>)) -> String {
 }
 
 /// Percent-encodes a model name for use in a URL path.
-pub(crate) fn escaped(model: &str) -> String {
+pub(crate) fn percent_encode(model: &str) -> String {
     let mut out = String::with_capacity(model.len());
     for byte in model.bytes() {
         match byte {
@@ -86,7 +89,7 @@ impl Object<'_> {
         self
     }
 
-    pub(crate) fn whole(&mut self, name: &str, value: u64) -> &mut Self {
+    pub(crate) fn integer(&mut self, name: &str, value: u64) -> &mut Self {
         self.name(name).extend_from_slice(value.to_string().as_bytes());
         self
     }
@@ -123,7 +126,7 @@ impl Object<'_> {
 
     /// Writes an array by calling `write` for each item, stopping at the first error. Returns whether the array has any
     /// elements.
-    pub(crate) fn each<T, E>(
+    pub(crate) fn try_array<T, E>(
         &mut self,
         name: &str,
         all: impl IntoIterator<Item = T>,
@@ -191,7 +194,7 @@ mod tests {
             o.array("list", |a| {
                 a.text("x");
                 a.object(|o| {
-                    o.flag("y", true).null("n").whole("w", 3);
+                    o.flag("y", true).null("n").integer("w", 3);
                 });
             });
         });

@@ -55,20 +55,20 @@ mod tests;
 pub mod tokens;
 pub mod vendor;
 
-pub use adapt::Turned;
-use chat::{Answer, Block, Event, Failure};
-pub use context_overflow::FullContext;
+pub use adapt::Rewrites;
+use chat::{Block, Event, Failure, ModelResponse};
+pub use context_overflow::ContextOverflow;
 pub use error::Error;
-pub use failures::{FailedAnswer, failed_answer, failure};
-use json_writer::escaped;
+pub use failures::{FailedResponse, detect_failed_response, parse_error};
+use json_writer::percent_encode;
 use outgoing::read_request;
-pub use outgoing::{SMALL_BYTES_MAX, UpstreamBody, outgoing, shared};
+pub use outgoing::{SMALL_BYTES_MAX, UpstreamBody, build_upstream_body, share_memory};
 use request_outline::RequestOutline;
-pub use segmented_bytes::Pieces;
-pub use signature_removal::without_seals;
+pub use segmented_bytes::SegmentedBytes;
+pub use signature_removal::strip_signatures;
 use simdutf8::basic::from_utf8;
-use stop_sequences::Cutter;
-use surrogates::Halves;
+use stop_sequences::StopFilter;
+use surrogates::SurrogateJoiner;
 
 /// The provider whose API conventions a client follows. The family determines the format of error responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,7 +83,7 @@ pub enum Family {
 }
 
 /// The method names that can follow the model name in a Gemini path.
-const GEMINIS_VERBS: [&str; 5] =
+const GEMINI_METHODS: [&str; 5] =
     ["generateContent", "streamGenerateContent", "embedContent", "batchEmbedContents", "countTokens"];
 
 impl Family {
@@ -91,7 +91,7 @@ impl Family {
     pub const ALL: [Self; 3] = [Self::Openai, Self::Anthropic, Self::Gemini];
 
     /// Detects the API family of a request on a route that several families share, or on an unknown route.
-    pub fn of(path: &str, query: Option<&str>, has_header: impl Fn(&str) -> bool) -> Self {
+    pub fn detect(path: &str, query: Option<&str>, has_header: impl Fn(&str) -> bool) -> Self {
         // Most requests use these paths, so skip the header checks for them.
         if matches!(path, "/v1/chat/completions" | "/v1/responses" | "/v1/embeddings") {
             return Self::Openai;
@@ -99,7 +99,7 @@ impl Family {
         let keyed = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("key=")));
         // A model name can also contain a colon, e.g. `llama3:8b`.
         let is_of_models = ["/v1/models/", "/models/"].iter().any(|start| path.starts_with(start));
-        let verb = path.rsplit_once(':').is_some_and(|(_, verb)| !is_of_models || GEMINIS_VERBS.contains(&verb));
+        let verb = path.rsplit_once(':').is_some_and(|(_, verb)| !is_of_models || GEMINI_METHODS.contains(&verb));
         let is_gemini_path = path.starts_with("/v1beta/") && !path.starts_with("/v1beta/openai/");
         let bare = path.trim_start_matches("/v1");
         let is_anthropic_path =
@@ -147,24 +147,24 @@ pub struct Route {
     /// Whether a streaming response is framed as a JSON array.
     pub is_array: bool,
     /// The endpoint type, for endpoints other than chat and embeddings.
-    pub kind: Option<&'static endpoints::Kind>,
+    pub kind: Option<&'static endpoints::EndpointKind>,
 }
 
 impl Route {
     /// Creates a route that specifies only the wire format.
-    pub fn of(wire: Wire) -> Self {
+    pub fn from_wire(wire: Wire) -> Self {
         Self { wire, model: None, stream: false, is_array: false, kind: None }
     }
 
     /// Creates the route for an endpoint type.
-    pub fn of_kind(kind: &'static endpoints::Kind) -> Self {
-        Self { kind: Some(kind), ..Self::of(kind.wire) }
+    pub fn from_kind(kind: &'static endpoints::EndpointKind) -> Self {
+        Self { kind: Some(kind), ..Self::from_wire(kind.wire) }
     }
 }
 
 /// The metadata that a response contains in addition to the model's output.
 #[derive(Clone, Debug)]
-pub struct Meta {
+pub struct ResponseMeta {
     /// The value from which the response ID is built.
     pub id: String,
     /// The creation time, in wall-clock seconds since the Unix epoch.
@@ -185,7 +185,7 @@ pub struct Meta {
     pub custom: Vec<String>,
 }
 
-impl Meta {
+impl ResponseMeta {
     /// Returns whether `block` is a call to a custom tool, which takes free-form text input.
     fn is_custom(&self, block: &Block) -> bool {
         matches!(block, Block::Tool { name, .. } if self.custom.contains(name))
@@ -194,7 +194,7 @@ impl Meta {
 
 impl Wire {
     /// The formats that generate model responses, as opposed to embeddings.
-    const OF_ANSWERS: [Self; 4] = [Self::Chat, Self::Responses, Self::Anthropic, Self::Gemini];
+    const GENERATIVE: [Self; 4] = [Self::Chat, Self::Responses, Self::Anthropic, Self::Gemini];
 
     /// Returns the API family of this format.
     pub fn family(self) -> Family {
@@ -206,7 +206,7 @@ impl Wire {
     }
 
     /// Returns the name of the field that contains the conversation turns, or `None` if the format has no such field.
-    pub fn turns(self) -> Option<&'static str> {
+    pub fn turns_field(self) -> Option<&'static str> {
         match self {
             Self::Chat | Self::Anthropic => Some("messages"),
             Self::Responses => Some("input"),
@@ -218,7 +218,7 @@ impl Wire {
     /// Returns the names of the arrays that can contain signed reasoning, or `None` if the format has no signatures.
     ///
     /// The first name is the array of turns. The second is the array of parts in each turn, or empty if there is none.
-    fn sealed_lists(self) -> Option<(&'static str, &'static str)> {
+    fn signed_arrays(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Anthropic => Some(("messages", "content")),
             Self::Gemini => Some(("contents", "parts")),
@@ -246,25 +246,25 @@ impl Wire {
     /// Parses the outline of a token counting request.
     ///
     /// # Errors
-    /// Returns an error in the same cases as [`Self::head`].
-    pub fn head_to_count(self, body: &[u8]) -> Result<RequestOutline, Error> {
+    /// Returns an error in the same cases as [`Self::parse_outline`].
+    pub fn parse_count_outline(self, body: &[u8]) -> Result<RequestOutline, Error> {
         match self {
-            Self::Anthropic => anthropic::head_to_count(body),
-            Self::Responses => responses::head(body),
+            Self::Anthropic => anthropic::parse_count_outline(body),
+            Self::Responses => responses::parse_outline(body),
             // Of these formats, only Gemini has a token counting route.
             Self::Gemini | Self::Chat | Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => {
-                gemini::head_to_count(body)
+                gemini::parse_count_outline(body)
             }
         }
     }
 
     /// Returns the response body for a token counting request.
-    pub fn counted(self, tokens: u64) -> String {
+    pub fn token_count_body(self, tokens: u64) -> String {
         match self {
             Self::Anthropic => format!(r#"{{"input_tokens":{tokens}}}"#),
             Self::Responses => format!(r#"{{"object":"response.input_tokens","input_tokens":{tokens}}}"#),
             Self::Gemini | Self::Chat | Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => {
-                embed::counted(tokens)
+                embed::token_count_body(tokens)
             }
         }
     }
@@ -278,16 +278,16 @@ impl Wire {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-    pub fn head(route: &Route, body: &[u8]) -> Result<RequestOutline, Error> {
+    pub fn parse_outline(route: &Route, body: &[u8]) -> Result<RequestOutline, Error> {
         if let Some(kind) = route.kind {
-            return endpoints::head(kind, body);
+            return endpoints::parse_outline(kind, body);
         }
         let mut asked = match route.wire {
-            Self::Chat => openai::head(body)?,
-            Self::Responses => responses::head(body)?,
-            Self::Anthropic => anthropic::head(body)?,
-            Self::Gemini => gemini::head(body)?,
-            Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => embed::head(route.wire, body)?,
+            Self::Chat => openai::parse_outline(body)?,
+            Self::Responses => responses::parse_outline(body)?,
+            Self::Anthropic => anthropic::parse_outline(body)?,
+            Self::Gemini => gemini::parse_outline(body)?,
+            Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => embed::parse_outline(route.wire, body)?,
         };
         if let Some(model) = &route.model {
             asked.head.model.clone_from(model);
@@ -309,24 +309,24 @@ impl Wire {
             Self::GeminiEmbedBatch => "batchEmbedContents",
         };
         let kind = if model.contains('/') { "" } else { "models/" };
-        format!("/{kind}{}:{verb}", escaped(model))
+        format!("/{kind}{}:{verb}", percent_encode(model))
     }
 }
 
 /// A parser that converts a streaming or non-streaming upstream response into format-independent events.
 #[derive(Debug)]
 pub struct Reader {
-    reading: Reading,
-    turned: Turned,
+    reading: FormatReader,
+    turned: Rewrites,
     /// The seed for generating IDs that the upstream does not provide.
     seed: String,
     /// The filter that ends the response at stop sequences that the model does not support.
-    cutter: Option<Cutter>,
-    halves: Halves,
+    cutter: Option<StopFilter>,
+    halves: SurrogateJoiner,
 }
 
 #[derive(Debug)]
-enum Reading {
+enum FormatReader {
     Chat(openai::stream::Reader),
     Anthropic(anthropic::stream::Reader),
     Gemini(gemini::stream::Reader),
@@ -337,28 +337,34 @@ impl Reader {
     /// Creates a reader for `wire`. `seed` is used to generate IDs that the upstream does not provide.
     pub fn new(wire: Wire, seed: &str) -> Self {
         let reading = match wire {
-            Wire::Anthropic => Reading::Anthropic(anthropic::stream::Reader::default()),
-            Wire::Gemini => Reading::Gemini(gemini::stream::Reader::new(seed)),
-            Wire::Responses => Reading::Responses(responses::stream::Reader::default()),
+            Wire::Anthropic => FormatReader::Anthropic(anthropic::stream::Reader::default()),
+            Wire::Gemini => FormatReader::Gemini(gemini::stream::Reader::new(seed)),
+            Wire::Responses => FormatReader::Responses(responses::stream::Reader::default()),
             Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-                Reading::Chat(openai::stream::Reader::default())
+                FormatReader::Chat(openai::stream::Reader::default())
             }
         };
-        Self { reading, turned: Turned::default(), seed: seed.to_owned(), cutter: None, halves: Halves::default() }
+        Self {
+            reading,
+            turned: Rewrites::default(),
+            seed: seed.to_owned(),
+            cutter: None,
+            halves: SurrogateJoiner::default(),
+        }
     }
 
     /// Configures the reader to reverse the rewrites that were applied to the request.
     #[must_use]
-    pub fn turning(self, turned: Turned) -> Self {
-        Self { cutter: Cutter::new(&turned.stop_words), turned, ..self }
+    pub fn with_rewrites(self, turned: Rewrites) -> Self {
+        Self { cutter: StopFilter::new(&turned.stop_words), turned, ..self }
     }
 
-    fn turn_back(&mut self, events: &mut Vec<Event>, from: usize) {
+    fn revert_rewrites(&mut self, events: &mut Vec<Event>, from: usize) {
         if !self.turned.is_empty() {
-            events[from..].iter_mut().for_each(|event| self.turned.back(event, &self.seed));
+            events[from..].iter_mut().for_each(|event| self.turned.revert(event, &self.seed));
         }
         if let Some(cutter) = &mut self.cutter {
-            cutter.cut(events, from);
+            cutter.apply(events, from);
         }
     }
 
@@ -366,7 +372,7 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the data is malformed.
-    pub fn event(&mut self, data: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub fn parse_event(&mut self, data: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(data).map_err(|_| "is not valid UTF-8")?;
         let text = text.trim();
         // Data that is not JSON is only a keep-alive.
@@ -377,12 +383,12 @@ impl Reader {
         let text = &*joined;
         let known = out.len();
         let read = match &mut self.reading {
-            Reading::Chat(reader) => reader.read(text, out),
-            Reading::Anthropic(reader) => reader.event(text, out),
-            Reading::Gemini(reader) => reader.read(text, out),
-            Reading::Responses(reader) => reader.event(text, out),
+            FormatReader::Chat(reader) => reader.read(text, out),
+            FormatReader::Anthropic(reader) => reader.parse_event(text, out),
+            FormatReader::Gemini(reader) => reader.read(text, out),
+            FormatReader::Responses(reader) => reader.parse_event(text, out),
         };
-        self.turn_back(out, known);
+        self.revert_rewrites(out, known);
         read
     }
 
@@ -390,39 +396,39 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
-    pub fn answer(&mut self, body: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub fn parse_response(&mut self, body: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(body).map_err(|_| "is not valid UTF-8")?;
         if !text.trim_start().starts_with('{') {
             return Err("is not a JSON object");
         }
         let known = out.len();
         let read = match &mut self.reading {
-            Reading::Chat(reader) => reader.answer(text, out),
-            Reading::Anthropic(reader) => reader.answer(text, out),
-            Reading::Gemini(reader) => reader.read(text, out),
-            Reading::Responses(reader) => reader.answer(text, out),
+            FormatReader::Chat(reader) => reader.parse_response(text, out),
+            FormatReader::Anthropic(reader) => reader.parse_response(text, out),
+            FormatReader::Gemini(reader) => reader.read(text, out),
+            FormatReader::Responses(reader) => reader.parse_response(text, out),
         };
-        self.turn_back(out, known);
+        self.revert_rewrites(out, known);
         read
     }
 
     /// Takes the complete response object that the upstream sent at the end of the stream, if the format has one.
-    pub fn whole(&mut self) -> Option<String> {
-        if let Reading::Responses(reader) = &mut self.reading { reader.whole.take() } else { None }
+    pub fn take_response(&mut self) -> Option<String> {
+        if let FormatReader::Responses(reader) = &mut self.reading { reader.whole.take() } else { None }
     }
 
     /// Returns the sequence number of the next event, or 0 if the format does not number events.
     pub fn next_sequence(&self) -> u64 {
-        if let Reading::Responses(reader) = &self.reading { reader.sequence + 1 } else { 0 }
+        if let FormatReader::Responses(reader) = &self.reading { reader.sequence + 1 } else { 0 }
     }
 }
 
 /// A serializer that converts format-independent events into a stream in the client's format.
 #[derive(Debug)]
-pub struct Writer(Writing);
+pub struct Writer(FormatWriter);
 
 #[derive(Debug)]
-enum Writing {
+enum FormatWriter {
     Chat(openai::reply::Writer),
     Anthropic(anthropic::reply::Writer),
     Gemini(gemini::reply::Writer),
@@ -431,78 +437,78 @@ enum Writing {
 
 impl Writer {
     /// Creates a writer for `wire` with the response metadata `meta`.
-    pub fn new(wire: Wire, meta: Meta) -> Self {
+    pub fn new(wire: Wire, meta: ResponseMeta) -> Self {
         Self(match wire {
-            Wire::Anthropic => Writing::Anthropic(anthropic::reply::Writer::new(meta)),
-            Wire::Gemini => Writing::Gemini(gemini::reply::Writer::new(meta)),
-            Wire::Responses => Writing::Responses(responses::reply::Writer::new(meta)),
+            Wire::Anthropic => FormatWriter::Anthropic(anthropic::reply::Writer::new(meta)),
+            Wire::Gemini => FormatWriter::Gemini(gemini::reply::Writer::new(meta)),
+            Wire::Responses => FormatWriter::Responses(responses::reply::Writer::new(meta)),
             Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-                Writing::Chat(openai::reply::Writer::new(meta))
+                FormatWriter::Chat(openai::reply::Writer::new(meta))
             }
         })
     }
 
     /// Writes `event` to `out` in the client's format.
-    pub fn event(&mut self, event: Event, out: &mut Vec<u8>) {
+    pub fn write_event(&mut self, event: Event, out: &mut Vec<u8>) {
         match &mut self.0 {
-            Writing::Chat(writer) => writer.event(event, out),
-            Writing::Anthropic(writer) => writer.event(event, out),
-            Writing::Gemini(writer) => writer.event(event, out),
-            Writing::Responses(writer) => writer.event(event, out),
+            FormatWriter::Chat(writer) => writer.write_event(event, out),
+            FormatWriter::Anthropic(writer) => writer.write_event(event, out),
+            FormatWriter::Gemini(writer) => writer.write_event(event, out),
+            FormatWriter::Responses(writer) => writer.write_event(event, out),
         }
     }
 
     /// Writes the end of the stream.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         match &mut self.0 {
-            Writing::Chat(writer) => writer.end(out),
-            Writing::Anthropic(writer) => writer.end(out),
-            Writing::Gemini(writer) => writer.end(out),
-            Writing::Responses(writer) => writer.end(out),
+            FormatWriter::Chat(writer) => writer.end(out),
+            FormatWriter::Anthropic(writer) => writer.end(out),
+            FormatWriter::Gemini(writer) => writer.end(out),
+            FormatWriter::Responses(writer) => writer.end(out),
         }
     }
 
     /// Writes the end of a failed stream, if the format has a dedicated failure event.
     pub fn fail(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        if let Writing::Responses(writer) = &mut self.0 {
+        if let FormatWriter::Responses(writer) = &mut self.0 {
             writer.fail(failure, out);
         }
     }
 
     /// Ends a JSON array stream with `error` as the last element. Returns whether the stream is a JSON array.
     pub fn end_array(&mut self, error: &str, out: &mut Vec<u8>) -> bool {
-        if let Writing::Gemini(writer) = &mut self.0 { writer.end_array(error, out) } else { false }
+        if let FormatWriter::Gemini(writer) = &mut self.0 { writer.end_array(error, out) } else { false }
     }
 
     /// Returns the number of response bytes that the writer has buffered.
-    pub fn held_bytes(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         match &self.0 {
-            Writing::Responses(writer) => writer.held_bytes(),
-            Writing::Gemini(writer) => writer.held_bytes(),
-            Writing::Chat(_) | Writing::Anthropic(_) => 0,
+            FormatWriter::Responses(writer) => writer.buffered_bytes(),
+            FormatWriter::Gemini(writer) => writer.buffered_bytes(),
+            FormatWriter::Chat(_) | FormatWriter::Anthropic(_) => 0,
         }
     }
 
     /// Takes the complete response object that was written, if the format has one.
-    pub fn whole(&mut self) -> Option<String> {
-        if let Writing::Responses(writer) = &mut self.0 { writer.whole.take() } else { None }
+    pub fn take_response(&mut self) -> Option<String> {
+        if let FormatWriter::Responses(writer) = &mut self.0 { writer.whole.take() } else { None }
     }
 }
 
 /// Serializes a non-streaming response in the given format.
-pub fn write_answer(wire: Wire, answer: &Answer, meta: &Meta) -> Vec<u8> {
+pub fn write_response(wire: Wire, answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
     match wire {
-        Wire::Anthropic => anthropic::reply::answer(answer, meta),
-        Wire::Gemini => gemini::reply::answer(answer, meta),
-        Wire::Responses => responses::reply::answer(answer, meta),
+        Wire::Anthropic => anthropic::reply::serialize_response(answer, meta),
+        Wire::Gemini => gemini::reply::serialize_response(answer, meta),
+        Wire::Responses => responses::reply::serialize_response(answer, meta),
         Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-            openai::reply::answer(answer, meta)
+            openai::reply::serialize_response(answer, meta)
         }
     }
 }
 
 /// Returns the error for a body that is not valid JSON. The message does not quote the body.
-pub(crate) fn not_json(cause: &serde_json::Error) -> Error {
+pub(crate) fn invalid_json_error(cause: &serde_json::Error) -> Error {
     let line = cause.line();
     let column = cause.column();
     let message = format!("The request body is not valid JSON (line {line}, column {column}).");

@@ -7,10 +7,10 @@
 
 use crate::fields::{Fields, Members, elements};
 use crate::json_writer::object_text;
-use crate::request_outline::{RequestOutline, Top};
+use crate::request_outline::{RequestOutline, TopField};
 
 /// The top-level fields that only LiteLLM recognizes.
-const ITS_OWN: [&str; 8] = [
+const LITELLM_FIELDS: [&str; 8] = [
     "fallbacks",
     "num_retries",
     "tags",
@@ -22,8 +22,8 @@ const ITS_OWN: [&str; 8] = [
 ];
 
 /// Classifies a LiteLLM-specific field, or returns `None` for any other name.
-pub(crate) fn named(name: &str) -> Option<Top> {
-    ITS_OWN.into_iter().find(|known| *known == name).map(Top::Other)
+pub(crate) fn classify(name: &str) -> Option<TopField> {
+    LITELLM_FIELDS.into_iter().find(|known| *known == name).map(TopField::Other)
 }
 
 /// A request with the LiteLLM-specific fields removed.
@@ -38,15 +38,15 @@ pub struct PlainRequest {
 }
 
 /// Removes the LiteLLM-specific fields from a request. Returns `None` if there are none.
-pub fn without_litellms(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequest> {
+pub fn strip_litellm_fields(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequest> {
     let has_tags = |raw: &str| {
-        Fields::of("", raw).ok().and_then(|mut fields| fields.take("tags")).is_some_and(|tags| tags.starts_with('['))
+        Fields::parse("", raw).ok().and_then(|mut fields| fields.take("tags")).is_some_and(|tags| tags.starts_with('['))
     };
     let in_metadata = asked.member(body, "metadata").is_some_and(has_tags);
-    if !in_metadata && ITS_OWN.iter().all(|name| asked.range_of(name).is_none()) {
+    if !in_metadata && LITELLM_FIELDS.iter().all(|name| asked.field_range(name).is_none()) {
         return None;
     }
-    let Members(members) = Members::of_body(body)?;
+    let Members(members) = Members::from_body(body)?;
     let first = |raw: &str| {
         let tags = elements("tags", raw).ok()?;
         serde_json::from_str::<String>(tags.first()?.raw).ok()
@@ -55,8 +55,8 @@ pub fn without_litellms(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequ
     let mut left_out = Vec::new();
     let written = object_text(|o| {
         for (name, raw) in &members {
-            if let Some(known) = ITS_OWN.into_iter().find(|known| known == name) {
-                let within = || Fields::of("", raw).ok()?.take("tags").and_then(first);
+            if let Some(known) = LITELLM_FIELDS.into_iter().find(|known| known == name) {
+                let within = || Fields::parse("", raw).ok()?.take("tags").and_then(first);
                 match known {
                     "tags" => tag = tag.take().or_else(|| first(raw)),
                     "litellm_metadata" => tag = tag.take().or_else(within),
@@ -83,11 +83,11 @@ pub fn without_litellms(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequ
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::openai::head;
+    use crate::openai::parse_outline;
 
     fn plain(body: &str) -> Option<(String, Option<String>, Vec<&'static str>)> {
-        let asked = head(body.as_bytes()).unwrap();
-        let plain = without_litellms(&asked, body.as_bytes())?;
+        let asked = parse_outline(body.as_bytes()).unwrap();
+        let plain = strip_litellm_fields(&asked, body.as_bytes())?;
         Some((String::from_utf8(plain.body).unwrap(), plain.tag, plain.left_out))
     }
 

@@ -11,7 +11,7 @@ use simdutf8::basic::from_utf8;
 use std::collections::BTreeSet;
 
 /// Top-level fields that ask the upstream to choose among models.
-const ROUTING: [&str; 7] = [
+const ROUTING_FIELDS: [&str; 7] = [
     "models",
     "route",
     "preset",
@@ -26,7 +26,7 @@ const ROUTING: [&str; 7] = [
 pub(crate) enum ModelField {
     /// `model` in another letter case.
     CaseVariant,
-    /// One of [`ROUTING`], in any letter case.
+    /// One of [`ROUTING_FIELDS`], in any letter case.
     Routing,
 }
 
@@ -35,7 +35,7 @@ impl ModelField {
         if name != "model" && is_model_key(name) {
             return Some(Self::CaseVariant);
         }
-        ROUTING.iter().any(|known| equals_folded(name, known)).then_some(Self::Routing)
+        ROUTING_FIELDS.iter().any(|known| equals_folded(name, known)).then_some(Self::Routing)
     }
 }
 
@@ -57,14 +57,14 @@ fn equals_folded(name: &str, lowercase: &str) -> bool {
 /// Removes case variants of `model`, and the routing fields if `omit_routing` is set. Returns the new body and the names of
 /// the removed fields in one spelling, or `None` if there are none.
 pub fn without_overrides(body: &[u8], omit_routing: bool) -> Option<(String, BTreeSet<&'static str>)> {
-    let Members(members) = Members::of_body(body).or_else(|| serde_json::from_slice(body).ok())?;
+    let Members(members) = Members::from_body(body).or_else(|| serde_json::from_slice(body).ok())?;
     let mut omitted = BTreeSet::new();
     let written = object_text(|o| {
         for (name, raw) in &members {
             match ModelField::from_name(name) {
                 Some(ModelField::CaseVariant) => _ = omitted.insert("Model"),
                 Some(ModelField::Routing) if omit_routing => {
-                    omitted.extend(ROUTING.into_iter().find(|known| equals_folded(name, known)));
+                    omitted.extend(ROUTING_FIELDS.into_iter().find(|known| equals_folded(name, known)));
                 }
                 _ => _ = o.raw(name, raw),
             }
@@ -79,8 +79,8 @@ pub fn tool_models(tools: &[u8]) -> Vec<String> {
     if [&b"\"model\""[..], b"\\u00"].iter().all(|needle| memmem::find(tools, needle).is_none()) {
         return Vec::new();
     }
-    let tools = json::first_elements(from_utf8(tools).unwrap_or_default());
-    let members = tools.filter_map(Members::of).flat_map(|Members(members)| members);
+    let tools = json::iter_elements(from_utf8(tools).unwrap_or_default());
+    let members = tools.filter_map(Members::parse).flat_map(|Members(members)| members);
     members.filter(|(name, _)| name == "model").filter_map(|(_, raw)| json::string(raw)).collect()
 }
 
@@ -93,8 +93,8 @@ mod tests {
     fn overrides_are_found_in_every_api_format_and_spelling() {
         let rest = r#""model":"m","messages":[{}],"input":"x","contents":[{}],"prompt":"x","max_tokens":9"#;
         let wires = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini, Wire::Embeddings];
-        for route in wires.map(Route::of).into_iter().chain([Route::of_kind(endpoints::KINDS[0])]) {
-            let has_extra = |body: &str| Wire::head(&route, body.as_bytes()).unwrap().has_extra_model_fields;
+        for route in wires.map(Route::from_wire).into_iter().chain([Route::from_kind(endpoints::KINDS[0])]) {
+            let has_extra = |body: &str| Wire::parse_outline(&route, body.as_bytes()).unwrap().has_extra_model_fields;
             assert!(!has_extra(&format!("{{{rest}}}")));
             for name in ["models", "Model", "MODELS", r"\u004dodel", "model\u{17f}", "Fallbacks"] {
                 let body = format!(r#"{{"{name}":"other",{rest},"{name}":"other"}}"#);

@@ -52,7 +52,7 @@ pub(crate) struct Vendor {
 pub(crate) struct Model {
     of: String,
     names: Vec<String>,
-    pub(crate) thinking: Form,
+    pub(crate) thinking: ThinkingStyle,
     /// The supported reasoning effort levels, from lowest to highest.
     #[serde(default)]
     efforts: Vec<String>,
@@ -60,14 +60,14 @@ pub(crate) struct Model {
     #[serde(default)]
     pub(crate) off: Option<String>,
     #[serde(default)]
-    pub(crate) sampling: Sampled,
-    #[serde(default = "yes")]
+    pub(crate) sampling: SamplingSupport,
+    #[serde(default = "default_true")]
     pub(crate) penalties: bool,
     /// Whether the model supports forced tool use.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub(crate) forced_tools: bool,
     /// Whether the model continues a trailing assistant message.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub(crate) prefill: bool,
     /// Whether the model supports the verbosity setting.
     #[serde(default)]
@@ -82,7 +82,7 @@ pub(crate) struct Model {
     #[serde(default)]
     output: Option<u64>,
     /// The price of a cache write as a percentage of the input token price, for lifetimes of minutes and of hours.
-    #[serde(default = "alike")]
+    #[serde(default = "default_cache_write_percent")]
     cache_write_percent: [u64; 2],
     /// Whether OpenAI serves the model better through the Responses API.
     #[serde(default)]
@@ -92,7 +92,7 @@ pub(crate) struct Model {
 /// The way that a model's amount of reasoning is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Form {
+pub(crate) enum ThinkingStyle {
     /// The model does not support reasoning.
     None,
     /// Reasoning is configured with a token budget.
@@ -104,7 +104,7 @@ pub(crate) enum Form {
 /// A model's support for `temperature` and `top_p`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Sampled {
+pub(crate) enum SamplingSupport {
     /// The model accepts both parameters.
     #[default]
     Both,
@@ -114,11 +114,11 @@ pub(crate) enum Sampled {
     None,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
-fn alike() -> [u64; 2] {
+fn default_cache_write_percent() -> [u64; 2] {
     [100, 100]
 }
 
@@ -139,14 +139,14 @@ impl PartialEq for Profile {
 impl Eq for Profile {}
 
 /// The host name of the OpenAI API.
-pub const OPENAI: &str = "api.openai.com";
+pub const OPENAI_HOST: &str = "api.openai.com";
 
 /// The untyped contents of `models.toml`, to which operators' overrides are applied.
-static TEXT: LazyLock<toml::Table> =
+static RAW_TABLE: LazyLock<toml::Table> =
     LazyLock::new(|| toml::from_str(include_str!("models.toml")).expect("models.toml is read by a test"));
 
 /// Returns whether a host belongs to OpenAI or serves OpenAI's models under contract.
-pub fn is_openais(host: &str) -> bool {
+pub fn is_openai_host(host: &str) -> bool {
     ["openai.com", "openai.azure.com", "services.ai.azure.com"]
         .iter()
         .any(|own| host.strip_suffix(own).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
@@ -155,28 +155,31 @@ pub fn is_openais(host: &str) -> bool {
 impl Profile {
     /// Looks up the profile of a model that is called in the format `wire` at `host`. A `host` of `None` means a
     /// self-hosted server.
-    pub fn of(wire: Wire, host: Option<&str>, model: &str) -> Self {
-        let is_openais = host.is_some_and(is_openais);
+    pub fn lookup(wire: Wire, host: Option<&str>, model: &str) -> Self {
+        let is_openais = host.is_some_and(is_openai_host);
         let (vendor, models) = match wire {
             Wire::Responses => ("responses", if is_openais { "openai" } else { "compatible" }),
             Wire::Chat | Wire::Embeddings if is_openais => ("openai", "openai"),
             Wire::Chat | Wire::Embeddings => ("compatible", "compatible"),
             wire => (wire.family().vendor().name, wire.family().vendor().name),
         };
-        let name = bare(model);
-        let row = TABLE.models.iter().find(|row| row.of == models && row.names.iter().any(|known| fits(known, &name)));
+        let name = base_name(model);
+        let row = TABLE
+            .models
+            .iter()
+            .find(|row| row.of == models && row.names.iter().any(|known| matches_pattern(known, &name)));
         let known = "a test sees to a row for every name";
         Self { vendor: TABLE.vendors.get(vendor).expect(known), model: row.expect(known) }
     }
 
     /// Returns this profile with the overrides in `lines` applied. The result is leaked and lives until the process
     /// exits.
-    pub(crate) fn changed(self, lines: &toml::Table) -> Result<Self, String> {
+    pub(crate) fn with_overrides(self, lines: &toml::Table) -> Result<Self, String> {
         let known = "a profile is made of the table";
         let row = TABLE.models.iter().position(|row| std::ptr::eq(row, self.model)).expect(known);
         let vendor = TABLE.vendors.iter().find(|(_, vendor)| std::ptr::eq(*vendor, self.vendor)).expect(known).0;
-        let mut model = TEXT["models"][row].as_table().expect(known).clone();
-        let mut vendor = TEXT["vendors"][vendor].as_table().expect(known).clone();
+        let mut model = RAW_TABLE["models"][row].as_table().expect(known).clone();
+        let mut vendor = RAW_TABLE["vendors"][vendor].as_table().expect(known).clone();
         for (name, value) in lines {
             // Each setting belongs to either the provider or the model, except `penalties`, which belongs to both.
             let is_vendors = vendor.contains_key(name);
@@ -210,19 +213,19 @@ impl Profile {
     }
 
     /// Returns whether this is an OpenAI model.
-    pub fn is_openais(self) -> bool {
+    pub fn is_openai(self) -> bool {
         self.model.of == "openai"
     }
 
     /// Returns whether OpenAI serves the model better through the Responses API.
-    pub fn wants_responses(self) -> bool {
+    pub fn prefers_responses_api(self) -> bool {
         self.model.wants_responses
     }
 }
 
 /// Returns a model's name without the prefixes of resellers (`us.anthropic.claude-..`, `us.openai.gpt-..`, `deepseek/deepseek-chat`) and of
 /// fine-tuned models (`ft:gpt-4o-..`). Vertex AI's `claude-sonnet-4@20250514` becomes `claude-sonnet-4-20250514`.
-fn bare(model: &str) -> String {
+fn base_name(model: &str) -> String {
     let name = model.rsplit('/').next().unwrap_or(model).to_ascii_lowercase();
     match name.find("claude") {
         Some(at) => name[at..].trim_end_matches("@default").replace('@', "-"),
@@ -230,45 +233,45 @@ fn bare(model: &str) -> String {
     }
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
 }
 
 /// The output length in tokens that every model supports, among the APIs that require an output limit.
-const OUTPUT_LEAST: u64 = 4_096;
+const SAFE_OUTPUT_TOKENS: u64 = 4_096;
 
 impl Profile {
     /// Clamps an output token limit to the range that the model accepts.
-    pub(crate) fn fitting_cap(self, cap: u64) -> u64 {
+    pub(crate) fn clamp_output_cap(self, cap: u64) -> u64 {
         cap.min(self.model.output.unwrap_or(u64::MAX)).max(self.vendor.output_min)
     }
 
     /// Returns whether the output token limit must use OpenAI's newer field name. OpenAI's reasoning models accept only
     /// that name, but older Azure versions do not accept it.
-    pub(crate) fn insists_on_newer_cap(self) -> bool {
-        self.model.of != "openai" || self.model.thinking != Form::None
+    pub(crate) fn requires_newer_cap_field(self) -> bool {
+        self.model.of != "openai" || self.model.thinking != ThinkingStyle::None
     }
 }
 
 impl Model {
     /// Returns the model's maximum output tokens, or a limit that all such models support if the maximum is unknown.
     pub(crate) fn output_max(&self) -> u64 {
-        self.output.unwrap_or(OUTPUT_LEAST)
+        self.output.unwrap_or(SAFE_OUTPUT_TOKENS)
     }
 
     /// Returns a replacement for a `thinking` value that this Claude model does not accept.
     ///
     /// Claude models differ in their support for budgets and in the value that disables thinking.
-    pub(crate) fn form_of_thinking(&self, raw: &str) -> Option<String> {
-        let mut fields = Fields::of("", raw).ok()?;
+    pub(crate) fn adapt_thinking(&self, raw: &str) -> Option<String> {
+        let mut fields = Fields::parse("", raw).ok()?;
         let kind = fields.text("type").ok()??;
         let display = fields.take("display");
         let off = self.off.as_deref().unwrap_or("adaptive");
         // Budgets are accepted by all models older than the first one that dropped sampling parameters.
         let taken = match (kind.as_str(), self.thinking) {
-            ("enabled", Form::Effort) if self.sampling == Sampled::None => "adaptive",
-            ("disabled" | "between_tools", Form::Effort) => off,
-            ("adaptive" | "between_tools", Form::Budget | Form::None) => "disabled",
+            ("enabled", ThinkingStyle::Effort) if self.sampling == SamplingSupport::None => "adaptive",
+            ("disabled" | "between_tools", ThinkingStyle::Effort) => off,
+            ("adaptive" | "between_tools", ThinkingStyle::Budget | ThinkingStyle::None) => "disabled",
             _ => return None,
         };
         (taken != kind).then(|| {
@@ -284,7 +287,7 @@ impl Model {
     /// Returns the supported effort level nearest to `how`, preferring the higher level on a tie. Returns `None` if the
     /// model may decide for itself or does not support reasoning.
     pub(crate) fn effort(&'static self, how: Thinking) -> Option<&'static str> {
-        if self.thinking == Form::None {
+        if self.thinking == ThinkingStyle::None {
             return None;
         }
         let wanted = match how {
@@ -293,10 +296,10 @@ impl Model {
                 Some(word) => return Some(word),
                 None => Effort::Minimal,
             },
-            Thinking::Budget(tokens) => Effort::of_budget(tokens),
+            Thinking::Budget(tokens) => Effort::from_budget(tokens),
             Thinking::Effort(effort) => effort,
         };
-        let words = self.efforts.iter().filter_map(|word| Some((Effort::of(word)?, word.as_str())));
+        let words = self.efforts.iter().filter_map(|word| Some((Effort::parse(word)?, word.as_str())));
         let distance = |effort: Effort| (effort as u8).abs_diff(wanted as u8);
         words.min_by_key(|(effort, _)| (distance(*effort), std::cmp::Reverse(*effort as u8))).map(|(_, word)| word)
     }
@@ -310,17 +313,17 @@ mod tests {
     fn every_name_has_a_row_and_every_row_a_name() {
         for wire in [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini, Wire::Embeddings] {
             for host in [None, Some("api.openai.com")] {
-                Profile::of(wire, host, "a-name-that-nobody-knows");
+                Profile::lookup(wire, host, "a-name-that-nobody-knows");
             }
         }
         for row in &TABLE.models {
             assert!(TABLE.vendors.contains_key(&row.of), "{}", row.of);
-            assert!(!row.names.is_empty() && row.efforts.iter().all(|word| Effort::of(word).is_some()), "{row:?}");
-            assert_eq!(row.thinking == Form::Effort, !row.efforts.is_empty(), "{row:?}");
+            assert!(!row.names.is_empty() && row.efforts.iter().all(|word| Effort::parse(word).is_some()), "{row:?}");
+            assert_eq!(row.thinking == ThinkingStyle::Effort, !row.efforts.is_empty(), "{row:?}");
             for name in &row.names {
                 let name = name.replace('*', "-x");
                 let mut rows = TABLE.models.iter().filter(|other| other.of == row.of);
-                let found = rows.find(|other| other.names.iter().any(|pattern| fits(pattern, &name)));
+                let found = rows.find(|other| other.names.iter().any(|pattern| matches_pattern(pattern, &name)));
                 assert!(std::ptr::eq(found.unwrap(), row), "{name}: a row before it takes the name");
             }
         }
@@ -328,21 +331,21 @@ mod tests {
 
     #[test]
     fn models_are_identified_by_name_and_openai_models_by_host() {
-        let form = |wire, host, model| Profile::of(wire, host, model).model.thinking;
+        let form = |wire, host, model| Profile::lookup(wire, host, model).model.thinking;
         for (model, expected) in [
-            ("claude-haiku-4-5-20251001", Form::Budget),
-            ("us.anthropic.claude-sonnet-4-5-20250929-v1:0", Form::Budget),
-            ("anthropic/claude-opus-4-7", Form::Effort),
-            ("claude-sonnet-5", Form::Effort),
-            ("claude-of-next-year-9", Form::Effort),
-            ("kimi-k3", Form::Budget),
+            ("claude-haiku-4-5-20251001", ThinkingStyle::Budget),
+            ("us.anthropic.claude-sonnet-4-5-20250929-v1:0", ThinkingStyle::Budget),
+            ("anthropic/claude-opus-4-7", ThinkingStyle::Effort),
+            ("claude-sonnet-5", ThinkingStyle::Effort),
+            ("claude-of-next-year-9", ThinkingStyle::Effort),
+            ("kimi-k3", ThinkingStyle::Budget),
         ] {
             assert_eq!(form(Wire::Anthropic, None, model), expected, "{model}");
         }
-        assert_eq!(form(Wire::Chat, Some("api.openai.com"), "gpt-4o"), Form::None);
-        assert_eq!(form(Wire::Chat, Some("gpt.example"), "gpt-4o"), Form::Effort);
+        assert_eq!(form(Wire::Chat, Some("api.openai.com"), "gpt-4o"), ThinkingStyle::None);
+        assert_eq!(form(Wire::Chat, Some("gpt.example"), "gpt-4o"), ThinkingStyle::Effort);
         for (host, expected) in [("api.openai.com", true), ("x.openai.azure.com", true), ("notopenai.com", false)] {
-            assert_eq!(is_openais(host), expected, "{host}");
+            assert_eq!(is_openai_host(host), expected, "{host}");
         }
     }
 
@@ -359,7 +362,11 @@ mod tests {
             (Wire::Chat, "ft:gpt-4o-mini-2024-07-18:acme::a1", 128_000, 16_384),
             (Wire::Gemini, "gemini-2.5-flash-image", 65_536, 32_768),
         ] {
-            assert_eq!(Profile::of(wire, Some(OPENAI), model).limits(), (Some(context), Some(output)), "{model}");
+            assert_eq!(
+                Profile::lookup(wire, Some(OPENAI_HOST), model).limits(),
+                (Some(context), Some(output)),
+                "{model}"
+            );
         }
     }
 
@@ -374,14 +381,14 @@ mod tests {
             ("claude-haiku-4-5", r#"{"type":"adaptive","display":"summarized"}"#, Some(r#"{"type":"disabled"}"#)),
             ("claude-haiku-4-5", r#"{"type":"enabled","budget_tokens":2000}"#, None),
         ] {
-            let profile = Profile::of(Wire::Anthropic, None, model);
-            assert_eq!(profile.model.form_of_thinking(said).as_deref(), taken, "{model} {said}");
+            let profile = Profile::lookup(Wire::Anthropic, None, model);
+            assert_eq!(profile.model.adapt_thinking(said).as_deref(), taken, "{model} {said}");
         }
     }
 
     #[test]
     fn an_effort_maps_to_the_nearest_level_the_model_accepts() {
-        let effort = |wire, host, model, how| Profile::of(wire, host, model).model.effort(how);
+        let effort = |wire, host, model, how| Profile::lookup(wire, host, model).model.effort(how);
         let openai = Some("api.openai.com");
         for (wire, host, model, how, expected) in [
             (Wire::Anthropic, None, "claude-sonnet-5", Thinking::Effort(Effort::Extra), Some("xhigh")),

@@ -10,33 +10,33 @@ pub(crate) mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::request_outline::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, FieldNames, RequestOutline, TopField};
 use crate::error::Error;
 use crate::litellm_fields;
 
-struct Chat;
+struct ChatFields;
 
-impl Names for Chat {
+impl FieldNames for ChatFields {
     const PROMPT: &'static str = "messages";
 
-    fn named(name: &str) -> Option<Top> {
+    fn classify(name: &str) -> Option<TopField> {
         Some(match name {
-            "model" => Top::Model,
-            "messages" => Top::Prompt("messages"),
-            "stream" => Top::Stream,
-            "stream_options" => Top::StreamOptions,
-            "max_tokens" => Top::Cap("max_tokens"),
-            "max_completion_tokens" => Top::Cap("max_completion_tokens"),
-            "n" => Top::Choices,
-            "service_tier" => Top::ServiceTier,
-            "tools" => Top::Schema("tools"),
-            "functions" => Top::Schema("functions"),
-            "response_format" => Top::Schema("response_format"),
-            "modalities" => Top::Other("modalities"),
-            "metadata" => Top::Other("metadata"),
-            "reasoning_effort" => Top::Other("reasoning_effort"),
-            "web_search_options" => Top::Other("web_search_options"),
-            name => return litellm_fields::named(name),
+            "model" => TopField::Model,
+            "messages" => TopField::Prompt("messages"),
+            "stream" => TopField::Stream,
+            "stream_options" => TopField::StreamOptions,
+            "max_tokens" => TopField::Cap("max_tokens"),
+            "max_completion_tokens" => TopField::Cap("max_completion_tokens"),
+            "n" => TopField::Choices,
+            "service_tier" => TopField::ServiceTier,
+            "tools" => TopField::Schema("tools"),
+            "functions" => TopField::Schema("functions"),
+            "response_format" => TopField::Schema("response_format"),
+            "modalities" => TopField::Other("modalities"),
+            "metadata" => TopField::Other("metadata"),
+            "reasoning_effort" => TopField::Other("reasoning_effort"),
+            "web_search_options" => TopField::Other("web_search_options"),
+            name => return litellm_fields::classify(name),
         })
     }
 }
@@ -45,15 +45,15 @@ impl Names for Chat {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    request_outline::read::<Chat>(Wire::Chat, body)
+pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
+    request_outline::read::<ChatFields>(Wire::Chat, body)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::head as read;
+    use super::parse_outline as read;
     use super::*;
-    use crate::chat::{Head, Service};
+    use crate::chat::{RequestParams, RequestedTier};
     use crate::tokens::Tokenizer;
     use crate::tokens::{Meter, PER_REQUEST};
 
@@ -111,14 +111,14 @@ mod tests {
         let request = read(body.as_bytes()).unwrap().head;
         assert_eq!(
             request,
-            Head {
+            RequestParams {
                 model: "m".into(),
                 stream: true,
                 wants_usage: true,
                 output_max: Some(9),
                 choices: 3,
                 thinking: 0,
-                service: Service::Flex
+                service: RequestedTier::Flex
             }
         );
     }
@@ -150,10 +150,10 @@ mod tests {
         let body = body.as_bytes();
         let tokenizer = Tokenizer::O200kBase;
         let asked = read(body).unwrap();
-        assert_eq!(asked.count_known_prompt(body, tokenizer), None);
+        assert_eq!(asked.count_cached_prompt(body, tokenizer), None);
         let counted = asked.count_prompt(body, Meter::new(tokenizer));
         assert!(counted > 20_000);
-        assert_eq!(asked.count_known_prompt(body, tokenizer), Some(counted));
+        assert_eq!(asked.count_cached_prompt(body, tokenizer), Some(counted));
     }
 
     #[test]

@@ -5,9 +5,11 @@
 //! Source: <https://github.com/open-telemetry/semantic-conventions>, docs/gen-ai/gen-ai-input-messages.json and
 //! gen-ai-output-messages.json.
 
-use crate::chat::{Answer, Block, BlockContent, Event, Keep, Kind, Media, Part, Role, Source, Stop, arguments};
+use crate::chat::{
+    Block, BlockContent, Event, EventAction, Media, MediaKind, ModelResponse, Part, Role, Source, StopReason, arguments,
+};
 use crate::json_writer::{Array, Object, array_text};
-use crate::sse::{Judge, Scanner};
+use crate::sse::{EventInspector, Scanner};
 use crate::{Reader, Wire, read_request};
 use bytes::Bytes;
 use serde::de::IgnoredAny;
@@ -17,7 +19,7 @@ use simdutf8::basic::from_utf8;
 /// Converts a request to two JSON texts: the separate system instructions, if any, and the messages.
 ///
 /// A request that cannot be translated is recorded as a single part that contains the client's raw body.
-pub fn asked(from: Wire, body: &[u8]) -> Option<(Option<String>, String)> {
+pub fn from_request(from: Wire, body: &[u8]) -> Option<(Option<String>, String)> {
     let text = from_utf8(body).ok().filter(|_| !from.is_embedding())?;
     let Ok(request) = read_request(from, text) else {
         let whole = |parts: &mut Array<'_>| parts.object(|part| _ = part.text("type", "request").raw("content", text));
@@ -26,7 +28,7 @@ pub fn asked(from: Wire, body: &[u8]) -> Option<(Option<String>, String)> {
     // Chat Completions keeps system instructions among the messages.
     let is_apart = |role: Role| role == Role::System && from != Wire::Chat;
     let apart = request.turns.iter().filter(|turn| is_apart(turn.role)).flat_map(|turn| &turn.parts);
-    let instructions = array_text(|all| apart.for_each(|part| put_part(all, part)));
+    let instructions = array_text(|all| apart.for_each(|part| write_part(all, part)));
     let messages = array_text(|all| {
         for turn in request.turns.iter().filter(|turn| !is_apart(turn.role)) {
             // Tool results have their own role.
@@ -37,7 +39,7 @@ pub fn asked(from: Wire, body: &[u8]) -> Option<(Option<String>, String)> {
                     Role::User => "user",
                     Role::Assistant => "assistant",
                 };
-                let put_all = |all: &mut Array<'_>| parts.iter().for_each(|part| put_part(all, part));
+                let put_all = |all: &mut Array<'_>| parts.iter().for_each(|part| write_part(all, part));
                 all.object(|message| _ = message.text("role", role).array("parts", put_all));
             }
         }
@@ -51,14 +53,14 @@ fn is_result(part: &Part) -> bool {
 
 /// Converts a streaming or non-streaming response to a JSON array with one message. Returns `None` if the body is not a
 /// model response.
-pub fn answered(from: Wire, body: &Bytes) -> Option<String> {
+pub fn from_response(from: Wire, body: &Bytes) -> Option<String> {
     let mut read = Collector { reader: Reader::new(from, ""), events: Vec::new() };
     match body.trim_ascii_start().first()? {
         _ if from.is_embedding() => return None,
-        b'{' => read.reader.answer(body, &mut read.events).ok()?,
+        b'{' => read.reader.parse_response(body, &mut read.events).ok()?,
         b'[' => {
             let events = serde_json::from_slice::<Vec<&RawValue>>(body).ok()?;
-            events.iter().for_each(|event| _ = read.judge(event.get().as_bytes()));
+            events.iter().for_each(|event| _ = read.inspect(event.get().as_bytes()));
         }
         _ => {
             let mut scanner = Scanner::new(body.len());
@@ -66,15 +68,15 @@ pub fn answered(from: Wire, body: &Bytes) -> Option<String> {
             scanner.finish(&mut read);
         }
     }
-    let answer = Answer::of(read.events);
+    let answer = ModelResponse::from_events(read.events);
     let end = match answer.stop {
-        None | Some(Stop::Malformed) => "error",
-        Some(Stop::End | Stop::Sequence(_) | Stop::Pause) => "stop",
-        Some(Stop::Length | Stop::Context) => "length",
-        Some(Stop::Tool) => "tool_call",
-        Some(Stop::Filter | Stop::Refusal) => "content_filter",
+        None | Some(StopReason::Malformed) => "error",
+        Some(StopReason::End | StopReason::Sequence(_) | StopReason::Pause) => "stop",
+        Some(StopReason::Length | StopReason::Context) => "length",
+        Some(StopReason::Tool) => "tool_call",
+        Some(StopReason::Filter | StopReason::Refusal) => "content_filter",
     };
-    let put_all = |all: &mut Array<'_>| answer.blocks.iter().for_each(|said| put_block(all, said));
+    let put_all = |all: &mut Array<'_>| answer.blocks.iter().for_each(|said| write_block(all, said));
     let put = |message: &mut Object<'_>| {
         message.text("role", "assistant").array("parts", put_all).text("finish_reason", end);
     };
@@ -87,11 +89,11 @@ struct Collector {
     events: Vec<Event>,
 }
 
-impl Judge for Collector {
-    fn judge(&mut self, data: &[u8]) -> Keep {
+impl EventInspector for Collector {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
         // Skip events that cannot be parsed.
-        let _ = self.reader.event(data, &mut self.events);
-        Keep::All
+        let _ = self.reader.parse_event(data, &mut self.events);
+        EventAction::All
     }
 
     fn is_done(&self) -> bool {
@@ -99,36 +101,36 @@ impl Judge for Collector {
     }
 }
 
-fn put_part(all: &mut Array<'_>, part: &Part) {
+fn write_part(all: &mut Array<'_>, part: &Part) {
     match part {
-        Part::Text(text) => put_text(all, "text", &text.said()),
-        Part::Thinking { text, .. } => put_text(all, "reasoning", text),
-        Part::Refusal(text) => put_text(all, "refusal", &text.said()),
-        Part::ToolUse(call) => put_call(all, &call.id, &call.name, &call.input),
+        Part::Text(text) => write_text(all, "text", &text.decode()),
+        Part::Thinking { text, .. } => write_text(all, "reasoning", text),
+        Part::Refusal(text) => write_text(all, "refusal", &text.decode()),
+        Part::ToolUse(call) => write_call(all, &call.id, &call.name, &call.input),
         Part::ToolResult { id, parts, .. } => {
-            let put_all = |all: &mut Array<'_>| parts.iter().for_each(|part| put_part(all, part));
+            let put_all = |all: &mut Array<'_>| parts.iter().for_each(|part| write_part(all, part));
             all.object(|part| _ = part.text("type", "tool_call_response").text("id", id).array("response", put_all));
         }
-        Part::Media(media) => put_media(all, media),
+        Part::Media(media) => write_media(all, media),
         Part::Redacted(_) | Part::Mark(_) => {}
     }
 }
 
-fn put_block(all: &mut Array<'_>, said: &BlockContent) {
+fn write_block(all: &mut Array<'_>, said: &BlockContent) {
     match &said.block {
-        Block::Text => put_text(all, "text", &said.text),
-        Block::Thinking => put_text(all, "reasoning", &said.text),
-        Block::Refusal => put_text(all, "refusal", &said.text),
-        Block::Tool { id, name } => put_call(all, id, name, &said.text),
+        Block::Text => write_text(all, "text", &said.text),
+        Block::Thinking => write_text(all, "reasoning", &said.text),
+        Block::Refusal => write_text(all, "refusal", &said.text),
+        Block::Tool { id, name } => write_call(all, id, name, &said.text),
         Block::Redacted(_) => {}
     }
 }
 
-fn put_text(all: &mut Array<'_>, kind: &str, text: &str) {
+fn write_text(all: &mut Array<'_>, kind: &str, text: &str) {
     all.object(|part| _ = part.text("type", kind).text("content", text));
 }
 
-fn put_call(all: &mut Array<'_>, id: &str, name: &str, input: &str) {
+fn write_call(all: &mut Array<'_>, id: &str, name: &str, input: &str) {
     let input = arguments(input);
     all.object(|part| {
         part.text("type", "tool_call").text("id", id).text("name", name);
@@ -139,17 +141,17 @@ fn put_call(all: &mut Array<'_>, id: &str, name: &str, input: &str) {
     });
 }
 
-fn put_media(all: &mut Array<'_>, media: &Media) {
+fn write_media(all: &mut Array<'_>, media: &Media) {
     let modality = match media.kind {
-        Kind::Image => "image",
-        Kind::Document => "document",
-        Kind::Audio => "audio",
+        MediaKind::Image => "image",
+        MediaKind::Document => "document",
+        MediaKind::Audio => "audio",
     };
     all.object(|part| {
         match &media.source {
             Source::Url { url, .. } => part.text("type", "uri").text("uri", url),
             Source::Inline { mime, data } => {
-                part.text("type", "media").text("mime_type", mime).whole("base64_bytes", data.len() as u64)
+                part.text("type", "media").text("mime_type", mime).integer("base64_bytes", data.len() as u64)
             }
         };
         part.text("modality", modality);
@@ -180,7 +182,7 @@ mod tests {
                 ] },
             ],
         });
-        let (instructions, messages) = asked(Wire::Anthropic, body.to_string().as_bytes()).unwrap();
+        let (instructions, messages) = from_request(Wire::Anthropic, body.to_string().as_bytes()).unwrap();
         assert_eq!(parsed(&instructions.unwrap()), json!([{ "type": "text", "content": "Be brief." }]));
         let image = json!({ "type": "media", "mime_type": "image/png", "base64_bytes": 4, "modality": "image" });
         let call = json!({ "type": "tool_call", "id": "t1", "name": "sky", "arguments": { "at": "Paris" } });
@@ -198,12 +200,12 @@ mod tests {
     fn inline_instructions_stay_in_place_and_unmapped_values_are_kept_verbatim() {
         let body =
             r#"{"model":"m","messages":[{"role":"system","content":"Be brief."},{"role":"user","content":"Hi"}]}"#;
-        let (instructions, messages) = asked(Wire::Chat, body.as_bytes()).unwrap();
+        let (instructions, messages) = from_request(Wire::Chat, body.as_bytes()).unwrap();
         assert_eq!((instructions, &parsed(&messages)[0]["role"]), (None, &json!("system")));
         let odd = r#"{"model":"m","messages":[{"role":"user","content":[{"type":"from_tomorrow"}]}]}"#;
-        let (_, messages) = asked(Wire::Chat, odd.as_bytes()).unwrap();
+        let (_, messages) = from_request(Wire::Chat, odd.as_bytes()).unwrap();
         assert_eq!(parsed(&messages)[0]["parts"], json!([{ "type": "request", "content": parsed(odd) }]));
-        assert_eq!(asked(Wire::Embeddings, br#"{"model":"m","input":"x"}"#), None);
+        assert_eq!(from_request(Wire::Embeddings, br#"{"model":"m","input":"x"}"#), None);
     }
 
     #[test]
@@ -214,12 +216,12 @@ mod tests {
         let text = json!([{ "type": "text", "content": "hello world" }]);
         let expected = json!([{ "role": "assistant", "parts": text, "finish_reason": "length" }]);
         for body in [whole, pieces] {
-            let told = answered(Wire::Chat, &Bytes::from_static(body.as_bytes())).unwrap();
+            let told = from_response(Wire::Chat, &Bytes::from_static(body.as_bytes())).unwrap();
             assert_eq!(parsed(&told), expected);
         }
         let array = r#"[{"candidates":[{"content":{"parts":[{"text":"hello"}]}}]},
                         {"candidates":[{"content":{"parts":[{"text":" world"}]},"finishReason":"MAX_TOKENS"}]}]"#;
-        assert_eq!(parsed(&answered(Wire::Gemini, &Bytes::from_static(array.as_bytes())).unwrap()), expected);
-        assert_eq!(answered(Wire::Chat, &Bytes::from_static(b" ")), None);
+        assert_eq!(parsed(&from_response(Wire::Gemini, &Bytes::from_static(array.as_bytes())).unwrap()), expected);
+        assert_eq!(from_response(Wire::Chat, &Bytes::from_static(b" ")), None);
     }
 }

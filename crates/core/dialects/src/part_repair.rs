@@ -1,33 +1,33 @@
 //! Repairs blank or mislabeled content parts. A model would reject such a part, and with it every later request in the
 //! conversation.
 
-use crate::chat::{Kind, Media, Part, Request, Role, Source};
+use crate::chat::{Media, MediaKind, Part, Request, Role, Source};
 use crate::models::Profile;
 
 /// The base64 prefixes of image formats, with their media types.
-const PICTURES: [(&str, &str); 4] =
+const IMAGE_PREFIXES: [(&str, &str); 4] =
     [("/9j/", "image/jpeg"), ("iVBORw0KGgo", "image/png"), ("R0lGOD", "image/gif"), ("UklGR", "image/webp")];
 
 /// Returns the correct media type of a mislabeled image, based on its first bytes. Browsers send `image/jpg`, and files
 /// can have the wrong extension.
-pub(crate) fn right_label(label: &str, data: &str) -> Option<&'static str> {
-    let known = PICTURES.iter().find(|(start, _)| data.starts_with(start)).map(|(_, kind)| *kind);
+pub(crate) fn correct_media_type(label: &str, data: &str) -> Option<&'static str> {
+    let known = IMAGE_PREFIXES.iter().find(|(start, _)| data.starts_with(start)).map(|(_, kind)| *kind);
     known.or((label == "image/jpg").then_some("image/jpeg")).filter(|kind| *kind != label)
 }
 
 /// Repairs the parts that the model would reject. Returns whether the request changed.
-pub(crate) fn mend(request: &mut Request, profile: Profile) -> bool {
+pub(crate) fn repair(request: &mut Request, profile: Profile) -> bool {
     let mut is_changed = false;
     for turn in &mut request.turns {
-        is_changed |= mend_parts(&mut turn.parts, profile.vendor.blanks);
+        is_changed |= repair_parts(&mut turn.parts, profile.vendor.blanks);
     }
     request.turns.retain(|turn| !turn.parts.is_empty());
     if !profile.vendor.blanks
         && let Some(turn) = request.turns.last_mut().filter(|turn| turn.role == Role::Assistant)
         && let Some(Part::Text(text)) = turn.parts.last_mut()
-        && text.said().ends_with(char::is_whitespace)
+        && text.decode().ends_with(char::is_whitespace)
     {
-        *text = text.said().trim_end().into();
+        *text = text.decode().trim_end().into();
         is_changed = true;
     }
     // The request has only system content, so send that content as the user's message.
@@ -41,7 +41,7 @@ pub(crate) fn mend(request: &mut Request, profile: Profile) -> bool {
     is_changed
 }
 
-fn mend_parts(parts: &mut Vec<Part>, takes_blanks: bool) -> bool {
+fn repair_parts(parts: &mut Vec<Part>, takes_blanks: bool) -> bool {
     let count = parts.len();
     let mut is_changed = false;
     if !takes_blanks {
@@ -50,13 +50,13 @@ fn mend_parts(parts: &mut Vec<Part>, takes_blanks: bool) -> bool {
     }
     for part in parts.iter_mut() {
         match part {
-            Part::Media(Media { kind: Kind::Image, source: Source::Inline { mime, data }, .. }) => {
-                if let Some(label) = right_label(mime, data) {
+            Part::Media(Media { kind: MediaKind::Image, source: Source::Inline { mime, data }, .. }) => {
+                if let Some(label) = correct_media_type(mime, data) {
                     label.clone_into(mime);
                     is_changed = true;
                 }
             }
-            Part::ToolResult { parts, .. } => is_changed |= mend_parts(parts, takes_blanks),
+            Part::ToolResult { parts, .. } => is_changed |= repair_parts(parts, takes_blanks),
             _ => {}
         }
     }

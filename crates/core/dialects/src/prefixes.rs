@@ -3,18 +3,18 @@
 //! The prefixes are the system prompt, the earlier requests in the conversation, the full prompt, and the leading bytes
 //! at doubling lengths. The doubling lengths match documents that many different questions start with.
 
-use crate::fields::{At, elements};
+use crate::fields::{JsonNode, elements};
 use crate::json;
 use crate::request_outline::RequestOutline;
-use crate::tokens::Piece;
+use crate::tokens::TokenSource;
 use std::hash::{DefaultHasher, Hasher};
 
 /// The shortest prefix that is selected by length alone, in bytes.
-const FIRST_BYTES: u64 = 512;
+const PREFIX_BYTES_MIN: u64 = 512;
 
 /// The number of earlier requests in a conversation to hash. More than one is needed because the last may have been
 /// withdrawn.
-const EARLIER_MAX: usize = 2;
+const EARLIER_REQUESTS_MAX: usize = 2;
 
 /// The prefix hashes of one prompt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Prefixes {
 }
 
 #[derive(Default)]
-struct Reader {
+struct PrefixHasher {
     hasher: DefaultHasher,
     bytes: u64,
     hashes: Vec<(u64, u64)>,
@@ -35,9 +35,9 @@ struct Reader {
 impl Prefixes {
     /// Computes the prefix hashes of a request. Parts are hashed in the order in which a model receives them: tools,
     /// instructions, then turns.
-    pub fn of(asked: &RequestOutline, body: &[u8]) -> Self {
-        let mut reader = Reader::default();
-        let list = asked.wire.turns();
+    pub fn from_request(asked: &RequestOutline, body: &[u8]) -> Self {
+        let mut reader = PrefixHasher::default();
+        let list = asked.wire.turns_field();
         let turns = list.and_then(|list| elements(list, asked.member(body, list)?).ok());
         asked.member(body, "tools").into_iter().for_each(|tools| reader.add(tools.as_bytes()));
         let others = asked.prompts(body).filter(|(name, _)| turns.is_none() || Some(*name) != list);
@@ -50,18 +50,19 @@ impl Prefixes {
         for turn in turns.iter().flatten() {
             let role = role(turn);
             if !["\"system\"", "\"developer\""].contains(&role) {
-                system.get_or_insert_with(|| reader.here());
+                system.get_or_insert_with(|| reader.current_prefix());
             }
             let is_answer = ["\"assistant\"", "\"model\"", "\"function_call\"", "\"reasoning\""].contains(&role);
             if is_answer && !was_answer {
-                earlier.push(reader.here());
+                earlier.push(reader.current_prefix());
             }
             was_answer = is_answer;
             reader.add_texts(turn.raw);
         }
-        let whole = reader.here();
+        let whole = reader.current_prefix();
         let mut hashes = reader.hashes;
-        hashes.extend(system.into_iter().chain(earlier.iter().rev().take(EARLIER_MAX).copied()).chain([whole]));
+        hashes
+            .extend(system.into_iter().chain(earlier.iter().rev().take(EARLIER_REQUESTS_MAX).copied()).chain([whole]));
         hashes.retain(|&(bytes, _)| bytes > 0);
         hashes.sort_unstable();
         hashes.dedup();
@@ -69,14 +70,14 @@ impl Prefixes {
     }
 }
 
-impl Reader {
-    fn here(&self) -> (u64, u64) {
+impl PrefixHasher {
+    fn current_prefix(&self) -> (u64, u64) {
         (self.bytes, self.hasher.finish())
     }
 
     fn add_texts(&mut self, raw: &str) {
-        json::texts(raw, &mut |piece| {
-            if let Piece::Text(text) = piece {
+        json::visit_texts(raw, &mut |piece| {
+            if let TokenSource::Text(text) = piece {
                 self.add(text.as_bytes());
             }
         });
@@ -84,12 +85,12 @@ impl Reader {
 
     fn add(&mut self, mut text: &[u8]) {
         while !text.is_empty() {
-            let next = (self.bytes + 1).next_power_of_two().max(FIRST_BYTES);
+            let next = (self.bytes + 1).next_power_of_two().max(PREFIX_BYTES_MIN);
             let (now, rest) = text.split_at(text.len().min(usize::try_from(next - self.bytes).unwrap_or(usize::MAX)));
             self.hasher.write(now);
             self.bytes += now.len() as u64;
             if self.bytes == next {
-                self.hashes.push(self.here());
+                self.hashes.push(self.current_prefix());
             }
             text = rest;
         }
@@ -97,7 +98,7 @@ impl Reader {
 }
 
 /// Returns the raw JSON role of a turn, or the type of an item that has no role.
-fn role<'a>(turn: &At<'a>) -> &'a str {
+fn role<'a>(turn: &JsonNode<'a>) -> &'a str {
     turn.fields().ok().and_then(|mut fields| fields.take("role").or_else(|| fields.take("type"))).unwrap_or_default()
 }
 
@@ -107,10 +108,10 @@ mod tests {
     use crate::{Route, Wire};
     use serde_json::{Value, json};
 
-    fn of(wire: Wire, mut body: Value) -> Prefixes {
+    fn hash_prefixes(wire: Wire, mut body: Value) -> Prefixes {
         (body["model"], body["max_tokens"]) = ("m".into(), 1.into());
         let body = body.to_string().into_bytes();
-        Prefixes::of(&Wire::head(&Route::of(wire), &body).unwrap(), &body)
+        Prefixes::from_request(&Wire::parse_outline(&Route::from_wire(wire), &body).unwrap(), &body)
     }
 
     /// Returns the length in bytes of the longest common prefix.
@@ -122,15 +123,16 @@ mod tests {
     fn prompts_share_their_system_prompt_their_conversation_or_their_document() {
         let turn = |role: &str, text: &str| json!({"role": role, "content": text});
         let system = "s".repeat(700);
-        let chat =
-            |turns: &[Value]| of(Wire::Chat, json!({"messages": ([&[turn("system", &system)], turns].concat())}));
+        let chat = |turns: &[Value]| {
+            hash_prefixes(Wire::Chat, json!({"messages": ([&[turn("system", &system)], turns].concat())}))
+        };
         let first = chat(&[turn("user", "a question")]);
         let turns = [turn("user", "a question"), turn("assistant", "b"), turn("user", "c")];
         assert_eq!((shared(&first, &chat(&turns)), first.continues, chat(&turns).continues), (710, false, true));
-        assert_eq!(shared(&first, &of(Wire::Anthropic, json!({"messages": turns, "system": system}))), 710);
+        assert_eq!(shared(&first, &hash_prefixes(Wire::Anthropic, json!({"messages": turns, "system": system}))), 710);
         assert_eq!(shared(&first, &chat(&[turn("user", "another one")])), 700);
 
-        let about = |question: &str| of(Wire::Responses, json!({"input": "d".repeat(5_000) + question}));
+        let about = |question: &str| hash_prefixes(Wire::Responses, json!({"input": "d".repeat(5_000) + question}));
         assert_eq!((shared(&about("who?"), &about("why?")), shared(&about("who?"), &first)), (4_096, 0));
     }
 }

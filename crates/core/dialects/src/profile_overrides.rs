@@ -5,9 +5,9 @@ use crate::models::{self, Profile};
 
 /// The overridden profiles of one target, by wire format.
 #[derive(Clone, Debug, Default)]
-pub struct Own(Vec<(Wire, Profile)>);
+pub struct ProfileOverrides(Vec<(Wire, Profile)>);
 
-impl Own {
+impl ProfileOverrides {
     /// Builds the profiles from lines in the syntax of `models.toml`, such as `forced_tools = false`.
     ///
     /// Each line overrides the model's default. `of = "openai"` or `of = "compatible"` selects the provider whose
@@ -22,19 +22,19 @@ impl Own {
         let mut lines: toml::Table = toml::from_str(&takes.join("\n")).map_err(|error| error.message().to_owned())?;
         let host = match lines.remove("of").as_ref().map(toml::Value::as_str) {
             None => host,
-            Some(Some("openai")) => Some(models::OPENAI),
+            Some(Some("openai")) => Some(models::OPENAI_HOST),
             Some(Some("compatible")) => None,
             Some(_) => return Err("of: must be `openai` or `compatible`".to_owned()),
         };
-        let own = Wire::OF_ANSWERS.map(|wire| {
-            let profile = Profile::of(wire, host, model).changed(&lines)?;
+        let own = Wire::GENERATIVE.map(|wire| {
+            let profile = Profile::lookup(wire, host, model).with_overrides(&lines)?;
             Ok((wire, profile))
         });
         own.into_iter().collect::<Result<_, String>>().map(Self)
     }
 
     /// Returns the profile for `wire`, or `None` if the operator configured no overrides.
-    pub fn of(&self, wire: Wire) -> Option<Profile> {
+    pub fn get(&self, wire: Wire) -> Option<Profile> {
         self.0.iter().find(|(own, _)| *own == wire).map(|(_, profile)| *profile)
     }
 }
@@ -43,20 +43,24 @@ impl Own {
 mod tests {
     use super::*;
 
-    fn own(takes: &[&str]) -> Result<Own, String> {
-        Own::new(&takes.iter().map(|&line| line.to_owned()).collect::<Vec<_>>(), Some("gpt.example"), "gpt-6-sol")
+    fn own(takes: &[&str]) -> Result<ProfileOverrides, String> {
+        ProfileOverrides::new(
+            &takes.iter().map(|&line| line.to_owned()).collect::<Vec<_>>(),
+            Some("gpt.example"),
+            "gpt-6-sol",
+        )
     }
 
     #[test]
     fn overrides_replace_the_defaults() {
         let none = own(&[]).unwrap();
-        assert!(none.of(Wire::Chat).is_none());
+        assert!(none.get(Wire::Chat).is_none());
         let changed = own(&["of = 'openai'", "forced_tools = false", "context = 9000", "tool_name_max = 40"]).unwrap();
-        let profile = changed.of(Wire::Chat).unwrap();
-        assert!(profile.vendor.developer && profile.wants_responses() && !profile.model.forced_tools);
+        let profile = changed.get(Wire::Chat).unwrap();
+        assert!(profile.vendor.developer && profile.prefers_responses_api() && !profile.model.forced_tools);
         assert_eq!((profile.vendor.tool_name_max, profile.limits().0), (40, Some(9_000)));
-        let plain = own(&["forced_tools = false"]).unwrap().of(Wire::Chat).unwrap();
-        assert!(!plain.vendor.developer && !plain.wants_responses());
+        let plain = own(&["forced_tools = false"]).unwrap().get(Wire::Chat).unwrap();
+        assert!(!plain.vendor.developer && !plain.prefers_responses_api());
     }
 
     #[test]

@@ -91,10 +91,10 @@ pub struct ProviderTool {
 
 /// Returns the provider-run tools of a request.
 pub fn find(asked: &RequestOutline, body: &[u8]) -> Vec<ProviderTool> {
-    let lists = asked.tool_lists(body).flat_map(|list| json::first_elements(from_utf8(list).unwrap_or_default()));
+    let lists = asked.tool_lists(body).flat_map(|list| json::iter_elements(from_utf8(list).unwrap_or_default()));
     let mut tools: Vec<_> = lists.flat_map(|raw| read(asked.wire, raw)).take(TOOLS_MAX).collect();
     if asked.wire == Wire::Responses {
-        let client_cap = asked.member(body, "max_tool_calls").and_then(count);
+        let client_cap = asked.member(body, "max_tool_calls").and_then(parse_count);
         tools.iter_mut().for_each(|tool| tool.client_cap = client_cap);
     }
     for (name, kind) in [("web_search_options", Some(ToolKind::WebSearch)), ("mcp_servers", None)] {
@@ -105,17 +105,17 @@ pub fn find(asked: &RequestOutline, body: &[u8]) -> Vec<ProviderTool> {
     tools
 }
 
-fn count(raw: &str) -> Option<u32> {
+fn parse_count(raw: &str) -> Option<u32> {
     raw.parse::<f64>().ok().filter(|count| *count >= 0.0).map(|count| count as u32)
 }
 
 /// Reads one element of `tools`. In Google's format, an element can hold several tools.
 fn read(wire: Wire, raw: &str) -> Vec<ProviderTool> {
-    let Some(Members(members)) = Members::of(raw) else { return Vec::new() };
+    let Some(Members(members)) = Members::parse(raw) else { return Vec::new() };
     let member = |name: &str| members.iter().rfind(|(known, _)| known == name).map(|(_, raw)| *raw);
     let text = |name: &str| member(name).and_then(json::string);
     let nested = |outer: &str, name: &str| {
-        let Members(inner) = Members::of(member(outer)?)?;
+        let Members(inner) = Members::parse(member(outer)?)?;
         inner.iter().rfind(|(known, _)| known == name).and_then(|(_, raw)| json::string(raw))
     };
     let names = match text("type") {
@@ -137,11 +137,11 @@ fn read(wire: Wire, raw: &str) -> Vec<ProviderTool> {
             // A container is billed once, however often it is called.
             supports_cap: matches!(wire, Wire::Responses | Wire::Anthropic)
                 && kind.is_some_and(|kind| kind != ToolKind::CodeExecution),
-            client_cap: member("max_uses").and_then(count),
+            client_cap: member("max_uses").and_then(parse_count),
             model: model_name(text("model").as_deref()),
             max_tokens: member("max_tokens").and_then(|raw| raw.parse().ok()),
             image_options: ImageOptions::parse(text("size").as_deref(), text("quality").as_deref()),
-            container_gb: memory.and_then(|memory| count(memory.strip_suffix('g')?)).map(|gb| gb.clamp(1, 1_024)),
+            container_gb: memory.and_then(|memory| parse_count(memory.strip_suffix('g')?)).map(|gb| gb.clamp(1, 1_024)),
         })
     };
     names.into_iter().filter_map(tool).collect()
@@ -164,7 +164,7 @@ impl ToolCap {
 
     /// Writes the limits into a request. Returns the new body and the name of the field, or `None` if the client's limits already hold.
     pub fn apply(self, wire: Wire, body: &[u8]) -> Option<(String, &'static str)> {
-        let Members(members) = Members::of_body(body)?;
+        let Members(members) = Members::from_body(body)?;
         if wire == Wire::Responses {
             return Some((self.with_limit(&members, "max_tool_calls")?, "max_tool_calls"));
         }
@@ -176,9 +176,9 @@ impl ToolCap {
                     continue;
                 }
                 o.array("tools", |array| {
-                    for tool in json::first_elements(raw) {
+                    for tool in json::iter_elements(raw) {
                         let has_cap = read(wire, tool).iter().any(|tool| tool.supports_cap);
-                        let limited = Members::of(tool).filter(|_| has_cap);
+                        let limited = Members::parse(tool).filter(|_| has_cap);
                         let limited = limited.and_then(|Members(tool)| self.with_limit(&tool, "max_uses"));
                         is_changed |= limited.is_some();
                         array.raw(limited.as_deref().unwrap_or(tool));
@@ -191,14 +191,14 @@ impl ToolCap {
 
     /// Returns the object with exactly one `field` that holds the limit, or `None` if it already has that.
     fn with_limit(self, members: &[(std::borrow::Cow<'_, str>, &str)], field: &str) -> Option<String> {
-        let set: Vec<_> = members.iter().filter(|(name, _)| name == field).map(|(_, raw)| count(raw)).collect();
+        let set: Vec<_> = members.iter().filter(|(name, _)| name == field).map(|(_, raw)| parse_count(raw)).collect();
         let limit = self.limit(set.last().copied().flatten());
         (set != [Some(limit)]).then(|| {
             object_text(|o| {
                 for (name, raw) in members.iter().filter(|(name, _)| name != field) {
                     o.raw(name, raw);
                 }
-                o.whole(field, limit.into());
+                o.integer(field, limit.into());
             })
         })
     }
@@ -214,7 +214,7 @@ mod tests {
         let body =
             json!({"model": "m", "messages": [{}], "max_tokens": 9, "input": "x", "contents": [{}], "tools": tools})
                 .to_string();
-        let asked = Wire::head(&Route::of(wire), body.as_bytes()).unwrap();
+        let asked = Wire::parse_outline(&Route::from_wire(wire), body.as_bytes()).unwrap();
         find(&asked, body.as_bytes()).iter().map(|tool| (tool.kind, tool.supports_cap)).collect()
     }
 

@@ -1,20 +1,20 @@
 //! Parses the outline of a request without building a JSON tree.
 //!
 //! The outline contains the fields that the gateway needs and the byte ranges that it may have to rewrite. Each API
-//! format maps its field names through [`Names`], and this module handles the values.
+//! format maps its field names through [`FieldNames`], and this module handles the values.
 //!
 //! Parsers disagree on which duplicate of a field takes effect. The gateway therefore uses the value that requests the
 //! most and rewrites every duplicate, so that no upstream can interpret the request differently.
 
 use super::fields::{Members, elements};
 use super::json::{self, Field, Member, range_in};
-use super::{Wire, not_json, splice};
-use crate::chat::{Head, Service};
-use crate::endpoints::Kind;
+use super::{Wire, invalid_json_error, splice};
+use crate::chat::{RequestParams, RequestedTier};
+use crate::endpoints::EndpointKind;
 use crate::error::Error;
-use crate::hashed_chunks::{self, Cuts};
+use crate::hashed_chunks::{self, ChunkBoundaries};
 use crate::model_fields::ModelField;
-use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, Piece, TextHash, Tokenizer};
+use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, TextHash, TokenSource, Tokenizer};
 use memchr::memmem::Finder;
 use serde::Deserialize;
 use simdutf8::basic::from_utf8;
@@ -33,37 +33,37 @@ pub struct RequestOutline {
     /// The wire format of the request.
     pub wire: Wire,
     /// The endpoint type, for endpoints other than chat and embeddings.
-    pub kind: Option<&'static Kind>,
+    pub kind: Option<&'static EndpointKind>,
     /// The number of prompts in the request that are each completed separately.
     pub prompt_count: u64,
     /// The request parameters that the gateway needs.
-    pub head: Head,
+    pub head: RequestParams,
     /// The offset just after the opening brace of the body.
     pub(super) open: usize,
     pub(super) models: Vec<Range<usize>>,
     /// Whether a field besides `model` can make an upstream use another model.
     pub has_extra_model_fields: bool,
-    pub(super) caps: Vec<Cap>,
+    pub(super) caps: Vec<OutputCapField>,
     /// The objects that should contain the output token limit but omit it.
-    pub(super) homes: Vec<Home>,
+    pub(super) homes: Vec<OutputCapParent>,
     pub(super) stream_options: Vec<Range<usize>>,
     prompts: Vec<NamedRange>,
     schemas: Vec<NamedRange>,
     others: Vec<NamedRange>,
-    cuts: Cuts,
+    cuts: ChunkBoundaries,
 }
 
 /// The name of a top-level field and the byte range of its value.
 type NamedRange = (&'static str, Range<usize>);
 
 #[derive(Clone, Debug)]
-pub(super) struct Cap {
+pub(super) struct OutputCapField {
     pub(super) is_null: bool,
     pub(super) value: Range<usize>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Home {
+pub(super) struct OutputCapParent {
     /// The offset just after the opening brace of the object.
     pub(super) open: usize,
     pub(super) is_empty: bool,
@@ -71,7 +71,7 @@ pub(super) struct Home {
 
 /// The meaning of a top-level request field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Top {
+pub(crate) enum TopField {
     Model,
     /// A named field that contains model input.
     Prompt(&'static str),
@@ -91,12 +91,12 @@ pub(crate) enum Top {
     ExtraModel,
 }
 
-fn extra_model_field(name: &str) -> Option<Top> {
-    ModelField::from_name(name).map(|_| Top::ExtraModel)
+fn extra_model_field(name: &str) -> Option<TopField> {
+    ModelField::from_name(name).map(|_| TopField::ExtraModel)
 }
 
 /// The field names of an API format.
-pub(crate) trait Names {
+pub(crate) trait FieldNames {
     /// The name of the required prompt field.
     const PROMPT: &'static str;
     /// Whether the prompt field must be a non-empty array.
@@ -104,14 +104,14 @@ pub(crate) trait Names {
     /// Whether the body contains the model name.
     const HAS_MODEL: bool = true;
     /// Returns the meaning of the top-level field `name`, or `None` if the field is not recognized.
-    fn named(name: &str) -> Option<Top>;
+    fn classify(name: &str) -> Option<TopField>;
 }
 
-struct KnownTop<N>(Top, PhantomData<N>);
+struct KnownTopField<N>(TopField, PhantomData<N>);
 
-impl<N: Names> Field for KnownTop<N> {
-    fn named(name: &str) -> Option<Self> {
-        N::named(name).or_else(|| extra_model_field(name)).map(|top| Self(top, PhantomData))
+impl<N: FieldNames> Field for KnownTopField<N> {
+    fn from_name(name: &str) -> Option<Self> {
+        N::classify(name).or_else(|| extra_model_field(name)).map(|top| Self(top, PhantomData))
     }
 }
 
@@ -119,16 +119,16 @@ impl<N: Names> Field for KnownTop<N> {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
+pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     let text = utf8(body)?;
-    let mut cuts = Cuts::default();
-    let cut = |start, at| cuts.note(body, start, at);
-    let members = json::members_with::<KnownTop<N>>(text, cut).map_err(|cause| not_json(&cause))?;
+    let mut cuts = ChunkBoundaries::default();
+    let cut = |start, at| cuts.handle_comma(body, start, at);
+    let members = json::members_with::<KnownTopField<N>>(text, cut).map_err(|cause| invalid_json_error(&cause))?;
     let mut asked = RequestOutline { cuts, ..RequestOutline::empty(wire, text) };
     let mut has_prompt = false;
-    for Member { field: KnownTop(top, _), raw } in members {
-        has_prompt |= top == Top::Prompt(N::PROMPT);
-        asked.take::<N>(text, top, raw)?;
+    for Member { field: KnownTopField(top, _), raw } in members {
+        has_prompt |= top == TopField::Prompt(N::PROMPT);
+        asked.record_field::<N>(text, top, raw)?;
     }
     if N::HAS_MODEL && asked.models.is_empty() {
         return Err(Error::invalid("model", "You must provide a model parameter."));
@@ -142,25 +142,25 @@ pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, 
 /// Parses the outline of a request to the endpoint type `kind`. `named` classifies fields according to that type's
 /// table entry.
 pub(crate) fn read_kind(
-    kind: &'static Kind,
+    kind: &'static EndpointKind,
     body: &[u8],
-    named: impl Fn(&str) -> Option<Top>,
+    named: impl Fn(&str) -> Option<TopField>,
 ) -> Result<RequestOutline, Error> {
-    struct ByRow;
-    impl Names for ByRow {
+    struct EndpointFields;
+    impl FieldNames for EndpointFields {
         const PROMPT: &'static str = "";
-        fn named(_: &str) -> Option<Top> {
+        fn classify(_: &str) -> Option<TopField> {
             None
         }
     }
     let text = utf8(body)?;
-    let Members(members) = serde_json::from_str(text).map_err(|cause| not_json(&cause))?;
+    let Members(members) = serde_json::from_str(text).map_err(|cause| invalid_json_error(&cause))?;
     let mut asked = RequestOutline { kind: Some(kind), ..RequestOutline::empty(kind.wire, text) };
     for (name, raw) in members {
         match named(&name).or_else(|| extra_model_field(&name)) {
             // Form fields are strings, so also accept a quoted `true`.
-            Some(Top::Stream) => asked.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
-            Some(top) => asked.take::<ByRow>(text, top, raw)?,
+            Some(TopField::Stream) => asked.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
+            Some(top) => asked.record_field::<EndpointFields>(text, top, raw)?,
             None => {}
         }
     }
@@ -178,7 +178,7 @@ impl RequestOutline {
             wire,
             kind: None,
             prompt_count: 1,
-            head: Head { choices: 1, ..Head::default() },
+            head: RequestParams { choices: 1, ..RequestParams::default() },
             open: text.find('{').map_or(0, |at| at + 1),
             models: Vec::new(),
             has_extra_model_fields: false,
@@ -188,7 +188,7 @@ impl RequestOutline {
             prompts: Vec::new(),
             schemas: Vec::new(),
             others: Vec::new(),
-            cuts: Cuts::default(),
+            cuts: ChunkBoundaries::default(),
         }
     }
 
@@ -197,80 +197,80 @@ impl RequestOutline {
         self.kind.map_or_else(|| self.wire.operation(), |kind| kind.name)
     }
 
-    fn take<N: Names>(&mut self, text: &str, top: Top, raw: &str) -> Result<(), Error> {
+    fn record_field<N: FieldNames>(&mut self, text: &str, top: TopField, raw: &str) -> Result<(), Error> {
         let at = range_in(text, raw);
         let head = &mut self.head;
         match top {
-            Top::Model => {
-                head.model = string("model", raw)?.ok_or_else(|| wrong("model", "a string"))?;
+            TopField::Model => {
+                head.model = parse_string("model", raw)?.ok_or_else(|| type_error("model", "a string"))?;
                 if head.model.is_empty() {
                     return Err(Error::invalid("model", "You must provide a model parameter."));
                 }
                 self.models.push(at);
             }
-            Top::Prompt(name) => {
+            TopField::Prompt(name) => {
                 if name == N::PROMPT && N::IS_LIST {
                     check_list(name, raw)?;
                 }
                 self.prompts.push((name, at));
             }
-            Top::Stream => head.stream |= boolean("stream", raw)?,
-            Top::StreamOptions => {
+            TopField::Stream => head.stream |= parse_bool("stream", raw)?,
+            TopField::StreamOptions => {
                 head.wants_usage |= splice::wants_usage(raw)?;
                 self.stream_options.push(at);
             }
-            Top::Cap(name) => self.take_cap(name, raw, at)?,
-            Top::Choices => self.take_choices("n", raw)?,
-            Top::ServiceTier => {
-                head.service = match string("service_tier", raw)?.as_deref() {
-                    Some("priority") => Service::Priority,
-                    Some("flex") => Service::Flex,
-                    _ => Service::Usual,
+            TopField::Cap(name) => self.record_cap(name, raw, at)?,
+            TopField::Choices => self.record_choices("n", raw)?,
+            TopField::ServiceTier => {
+                head.service = match parse_string("service_tier", raw)?.as_deref() {
+                    Some("priority") => RequestedTier::Priority,
+                    Some("flex") => RequestedTier::Flex,
+                    _ => RequestedTier::Usual,
                 };
                 self.others.push(("service_tier", at));
             }
-            Top::Schema(name) => self.schemas.push((name, at)),
-            Top::Other(name) => self.others.push((name, at)),
-            Top::Generation => self.take_generation(text, raw, at.start)?,
-            Top::ExtraModel => self.has_extra_model_fields = true,
+            TopField::Schema(name) => self.schemas.push((name, at)),
+            TopField::Other(name) => self.others.push((name, at)),
+            TopField::Generation => self.record_generation_config(text, raw, at.start)?,
+            TopField::ExtraModel => self.has_extra_model_fields = true,
         }
         Ok(())
     }
 
-    fn take_cap(&mut self, name: &'static str, raw: &str, value: Range<usize>) -> Result<(), Error> {
+    fn record_cap(&mut self, name: &'static str, raw: &str, value: Range<usize>) -> Result<(), Error> {
         // Anthropic accepts a limit of 0 to warm its cache without generating output (platform.claude.com, prompt
         // caching). Evaluations use the same limit on legacy completions to get the log probabilities of a prompt.
-        let least = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(Kind::is_like_chat));
-        let cap = integer(name, raw, least, OUTPUT_MAX)?;
+        let least = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(EndpointKind::is_like_chat));
+        let cap = parse_integer(name, raw, least, OUTPUT_MAX)?;
         self.head.output_max = self.head.output_max.max(cap);
-        self.caps.push(Cap { is_null: cap.is_none(), value });
+        self.caps.push(OutputCapField { is_null: cap.is_none(), value });
         Ok(())
     }
 
-    fn take_choices(&mut self, name: &'static str, raw: &str) -> Result<(), Error> {
-        if let Some(choices) = integer(name, raw, 1, CHOICES_MAX)? {
+    fn record_choices(&mut self, name: &'static str, raw: &str) -> Result<(), Error> {
+        if let Some(choices) = parse_integer(name, raw, 1, CHOICES_MAX)? {
             self.head.choices = self.head.choices.max(choices);
         }
         Ok(())
     }
 
-    fn take_generation(&mut self, text: &str, raw: &str, start: usize) -> Result<(), Error> {
+    fn record_generation_config(&mut self, text: &str, raw: &str, start: usize) -> Result<(), Error> {
         if raw == "null" {
             return Ok(());
         }
-        let wrong = || wrong("generationConfig", "an object");
-        let members = json::members::<InGeneration>(raw).map_err(|_| wrong())?;
+        let wrong = || type_error("generationConfig", "an object");
+        let members = json::members::<GenerationField>(raw).map_err(|_| wrong())?;
         let mut has_cap = false;
         for Member { field, raw } in members {
             match field {
-                InGeneration::Cap => {
+                GenerationField::Cap => {
                     has_cap = true;
-                    self.take_cap("maxOutputTokens", raw, range_in(text, raw))?;
+                    self.record_cap("maxOutputTokens", raw, range_in(text, raw))?;
                 }
-                InGeneration::Choices => self.take_choices("candidateCount", raw)?,
-                InGeneration::Schema => self.schemas.push(("responseSchema", range_in(text, raw))),
-                InGeneration::Thinking => {
-                    let members = json::members::<Budget>(raw).unwrap_or_default();
+                GenerationField::Choices => self.record_choices("candidateCount", raw)?,
+                GenerationField::Schema => self.schemas.push(("responseSchema", range_in(text, raw))),
+                GenerationField::Thinking => {
+                    let members = json::members::<ThinkingBudgetField>(raw).unwrap_or_default();
                     let budgets = members.iter().filter_map(|member| member.raw.parse::<u64>().ok());
                     self.head.thinking = budgets.fold(self.head.thinking, u64::max).min(OUTPUT_MAX);
                 }
@@ -278,14 +278,14 @@ impl RequestOutline {
         }
         if !has_cap {
             let is_empty = raw[1..].trim_start() == "}";
-            self.homes.push(Home { open: start + 1, is_empty });
+            self.homes.push(OutputCapParent { open: start + 1, is_empty });
         }
         Ok(())
     }
 
     /// Returns the byte range of each `developer` role value in OpenAI messages. Servers for other models do not
     /// recognize that role.
-    pub(super) fn developers(&self, body: &[u8]) -> Vec<Range<usize>> {
+    pub(super) fn developer_role_ranges(&self, body: &[u8]) -> Vec<Range<usize>> {
         const DEVELOPER: &str = "\"developer\"";
         static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(DEVELOPER));
         // This runs for every request and few contain the role, so search the bytes before parsing.
@@ -297,12 +297,12 @@ impl RequestOutline {
         let Ok(text) = from_utf8(body) else { return Vec::new() };
         let prompts = prompts.into_iter().map(|(_, at)| &text[at.clone()]);
         let messages = prompts.flat_map(|prompt| elements("messages", prompt).unwrap_or_default());
-        let members = messages.filter_map(|message| Members::of(message.raw)).flat_map(|Members(members)| members);
+        let members = messages.filter_map(|message| Members::parse(message.raw)).flat_map(|Members(members)| members);
         members.filter(|(name, raw)| name == "role" && *raw == DEVELOPER).map(|(_, raw)| range_in(text, raw)).collect()
     }
 
     /// Returns the byte range of a field that was recorded for later processing steps.
-    pub(super) fn range_of(&self, name: &str) -> Option<Range<usize>> {
+    pub(super) fn field_range(&self, name: &str) -> Option<Range<usize>> {
         self.others.iter().rfind(|(known, _)| *known == name).map(|(_, at)| at.clone())
     }
 
@@ -325,7 +325,7 @@ impl RequestOutline {
 
     /// Returns the thinking budget of an Anthropic request, or 0 if none is set. The budget is part of the output token
     /// limit.
-    pub fn thoughts(&self, body: &[u8]) -> u64 {
+    pub fn thinking_budget(&self, body: &[u8]) -> u64 {
         #[derive(Deserialize)]
         struct Thinking {
             budget_tokens: Option<u64>,
@@ -345,10 +345,10 @@ impl RequestOutline {
 
     /// Counts input tokens like [`RequestOutline::count_prompt`], but returns `None` if more than [`INLINE_BYTES_MAX`]
     /// bytes of text are new to the tokenizer.
-    pub fn count_known_prompt(&self, body: &[u8], tokenizer: Tokenizer) -> Option<u64> {
-        let mut meter = Meter::new(tokenizer).with_room(INLINE_BYTES_MAX);
+    pub fn count_cached_prompt(&self, body: &[u8], tokenizer: Tokenizer) -> Option<u64> {
+        let mut meter = Meter::new(tokenizer).with_byte_limit(INLINE_BYTES_MAX);
         let tokens = self.count_with(&mut meter, body);
-        meter.had_room().then_some(tokens)
+        meter.is_within_limit().then_some(tokens)
     }
 
     /// Counts the input tokens of the request body.
@@ -359,31 +359,31 @@ impl RequestOutline {
     fn count_with(&self, meter: &mut Meter, body: &[u8]) -> u64 {
         let text = |range: &Range<usize>| from_utf8(&body[range.clone()]).unwrap_or_default();
         for (_, prompt) in &self.prompts {
-            for (stretch, hash) in self.cuts.stretches(prompt) {
-                let count = |meter: &mut Meter| json::written(text(&stretch), &mut |piece| meter.add(piece));
+            for (stretch, hash) in self.cuts.chunks(prompt) {
+                let count = |meter: &mut Meter| json::visit_raw_texts(text(&stretch), &mut |piece| meter.add(piece));
                 if stretch.len() >= hashed_chunks::BYTES_MIN / 2 {
-                    meter.add_known(hash.unwrap_or_else(|| TextHash::of(&body[stretch.clone()])), count)
+                    meter.add_cached(hash.unwrap_or_else(|| TextHash::new(&body[stretch.clone()])), count)
                 } else {
                     count(meter)
                 }
             }
         }
         for (_, schema) in &self.schemas {
-            meter.add(Piece::Text(text(schema)));
+            meter.add(TokenSource::Text(text(schema)));
         }
         meter.tokens().saturating_add(PER_REQUEST)
     }
 }
 
-enum InGeneration {
+enum GenerationField {
     Cap,
     Choices,
     Schema,
     Thinking,
 }
 
-impl Field for InGeneration {
-    fn named(name: &str) -> Option<Self> {
+impl Field for GenerationField {
+    fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "maxOutputTokens" | "max_output_tokens" => Self::Cap,
             "candidateCount" | "candidate_count" => Self::Choices,
@@ -394,10 +394,10 @@ impl Field for InGeneration {
     }
 }
 
-struct Budget;
+struct ThinkingBudgetField;
 
-impl Field for Budget {
-    fn named(name: &str) -> Option<Self> {
+impl Field for ThinkingBudgetField {
+    fn from_name(name: &str) -> Option<Self> {
         matches!(name, "thinkingBudget" | "thinking_budget").then_some(Self)
     }
 }
@@ -408,7 +408,7 @@ fn check_list(name: &'static str, raw: &str) -> Result<(), Error> {
         return Ok(());
     }
     if !raw.starts_with('[') {
-        return Err(wrong(name, "an array"));
+        return Err(type_error(name, "an array"));
     }
     if raw[1..].trim_start().starts_with(']') {
         return Err(Error::invalid(name, format!("'{name}' must contain at least one element.")));
@@ -416,29 +416,29 @@ fn check_list(name: &'static str, raw: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn wrong(param: &'static str, expected: &str) -> Error {
-    super::fields::wrong(param, expected)
+fn type_error(param: &'static str, expected: &str) -> Error {
+    super::fields::type_error(param, expected)
 }
 
-fn string(param: &'static str, raw: &str) -> Result<Option<String>, Error> {
-    serde_json::from_str(raw).map_err(|_| wrong(param, "a string"))
+fn parse_string(param: &'static str, raw: &str) -> Result<Option<String>, Error> {
+    serde_json::from_str(raw).map_err(|_| type_error(param, "a string"))
 }
 
-pub(super) fn boolean(param: &'static str, raw: &str) -> Result<bool, Error> {
+pub(super) fn parse_bool(param: &'static str, raw: &str) -> Result<bool, Error> {
     match raw {
         "true" => Ok(true),
         "false" | "null" => Ok(false),
-        _ => Err(wrong(param, "a boolean")),
+        _ => Err(type_error(param, "a boolean")),
     }
 }
 
-fn integer(param: &'static str, raw: &str, least: u64, most: u64) -> Result<Option<u64>, Error> {
+fn parse_integer(param: &'static str, raw: &str, least: u64, most: u64) -> Result<Option<u64>, Error> {
     if raw == "null" {
         return Ok(None);
     }
     let digits = raw.strip_prefix('-').unwrap_or(raw);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(wrong(param, "an integer"));
+        return Err(type_error(param, "an integer"));
     }
     match raw.parse::<u64>() {
         Ok(value) if (least..=most).contains(&value) => Ok(Some(value)),
@@ -457,16 +457,16 @@ mod tests {
     #[test]
     fn a_growing_conversation_is_counted_by_its_texts_and_only_new_text_is_cached() {
         let said = |turn: usize| format!("{turn}\t\"é\",\n").repeat([3, 900, 40][turn % 3]);
-        for tokenizer in Tokenizer::COUNTING {
+        for tokenizer in Tokenizer::CONCRETE {
             let mut turns = Vec::new();
             let mut expected = PER_REQUEST;
             for turn in 0..40 {
                 turns.push(json!({"role": "user", "content": said(turn)}));
                 expected += PER_MESSAGE + tokenizer.count(&said(turn));
                 let body = format!("{:#}", json!({"model": "m", "messages": turns, "stop": ["a", "b"]})).into_bytes();
-                let asked = Wire::head(&Route::of(Wire::Chat), &body).unwrap();
+                let asked = Wire::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
                 assert_eq!(asked.count_prompt(&body, Meter::new(tokenizer)), expected, "{tokenizer:?} {turn}");
-                assert_eq!(asked.count_known_prompt(&body, tokenizer), Some(expected));
+                assert_eq!(asked.count_cached_prompt(&body, tokenizer), Some(expected));
             }
         }
     }
@@ -475,8 +475,8 @@ mod tests {
     fn a_chunk_that_did_not_fit_is_not_cached() {
         let turns: Vec<_> = (0..9).map(|turn| json!({"content": format!("new {turn} ").repeat(3_000)})).collect();
         let body = json!({"model": "m", "messages": turns}).to_string().into_bytes();
-        let asked = Wire::head(&Route::of(Wire::Chat), &body).unwrap();
-        assert_eq!(asked.count_known_prompt(&body, Tokenizer::O200kBase), None);
+        let asked = Wire::parse_outline(&Route::from_wire(Wire::Chat), &body).unwrap();
+        assert_eq!(asked.count_cached_prompt(&body, Tokenizer::O200kBase), None);
         let counted = asked.count_prompt(&body, Meter::new(Tokenizer::O200kBase));
         let each = turns.iter().map(|turn| Tokenizer::O200kBase.count(turn["content"].as_str().unwrap()));
         assert_eq!(counted, each.sum::<u64>() + PER_REQUEST);
@@ -486,9 +486,9 @@ mod tests {
     fn recorded_fields_are_found_by_name_and_the_last_duplicate_wins() {
         let body = br#"{"model":"m","max_tokens":9,"messages":[{}],"tools":[1],"tools":[2],"metadata":{"user_id":"u"},
             "thinking":{"type":"enabled","budget_tokens":7}}"#;
-        let asked = Wire::head(&Route::of(Wire::Anthropic), body).unwrap();
+        let asked = Wire::parse_outline(&Route::from_wire(Wire::Anthropic), body).unwrap();
         assert_eq!((asked.member(body, "tools"), asked.member(body, "functions")), (Some("[2]"), None));
-        assert_eq!((asked.user_id(body).as_deref(), asked.thoughts(body)), (Some("u"), 7));
+        assert_eq!((asked.user_id(body).as_deref(), asked.thinking_budget(body)), (Some("u"), 7));
         assert_eq!(asked.prompts(body).collect::<Vec<_>>(), [("messages", "[{}]")]);
     }
 }

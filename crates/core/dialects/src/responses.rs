@@ -12,31 +12,31 @@ pub(crate) mod write;
 
 use super::Wire;
 use super::json::{self, Field, Member};
-use super::request_outline::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, FieldNames, RequestOutline, TopField};
 use crate::error::Error;
 use crate::litellm_fields;
 use simdutf8::basic::from_utf8;
 
-struct Input;
+struct ResponsesFields;
 
-impl Names for Input {
+impl FieldNames for ResponsesFields {
     const PROMPT: &'static str = "input";
     const IS_LIST: bool = false;
 
-    fn named(name: &str) -> Option<Top> {
+    fn classify(name: &str) -> Option<TopField> {
         Some(match name {
-            "model" => Top::Model,
-            "input" => Top::Prompt("input"),
-            "instructions" => Top::Prompt("instructions"),
-            "stream" => Top::Stream,
-            "max_output_tokens" => Top::Cap("max_output_tokens"),
-            "service_tier" => Top::ServiceTier,
-            "tools" => Top::Schema("tools"),
-            "text" => Top::Schema("text"),
-            "max_tool_calls" => Top::Other("max_tool_calls"),
-            "metadata" => Top::Other("metadata"),
-            "reasoning" => Top::Other("reasoning"),
-            name => return litellm_fields::named(name),
+            "model" => TopField::Model,
+            "input" => TopField::Prompt("input"),
+            "instructions" => TopField::Prompt("instructions"),
+            "stream" => TopField::Stream,
+            "max_output_tokens" => TopField::Cap("max_output_tokens"),
+            "service_tier" => TopField::ServiceTier,
+            "tools" => TopField::Schema("tools"),
+            "text" => TopField::Schema("text"),
+            "max_tool_calls" => TopField::Other("max_tool_calls"),
+            "metadata" => TopField::Other("metadata"),
+            "reasoning" => TopField::Other("reasoning"),
+            name => return litellm_fields::classify(name),
         })
     }
 }
@@ -45,27 +45,27 @@ impl Names for Input {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
-pub fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    request_outline::read::<Input>(Wire::Responses, body)
+pub fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
+    request_outline::read::<ResponsesFields>(Wire::Responses, body)
 }
 
 /// The conversation state options of a Responses request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wishes {
+pub struct StateOptions {
     /// Whether the response should be stored.
     pub store: bool,
     /// The ID of the response that the request continues.
     pub previous: Option<String>,
 }
 
-enum Wish {
+enum StateField {
     Background,
     Store,
     Previous,
 }
 
-impl Field for Wish {
-    fn named(name: &str) -> Option<Self> {
+impl Field for StateField {
+    fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "background" => Self::Background,
             "store" => Self::Store,
@@ -81,23 +81,23 @@ impl Field for Wish {
 /// # Errors
 /// Returns [`Error::Invalid`] if a field has the wrong type or requests a background response. The error names the
 /// field.
-pub fn wishes(body: &[u8]) -> Result<Wishes, Error> {
-    let mut wishes = Wishes { store: true, previous: None };
+pub fn parse_state_options(body: &[u8]) -> Result<StateOptions, Error> {
+    let mut wishes = StateOptions { store: true, previous: None };
     let text = from_utf8(body).unwrap_or_default();
-    for Member { field, raw } in json::members::<Wish>(text).unwrap_or_default() {
+    for Member { field, raw } in json::members::<StateField>(text).unwrap_or_default() {
         match field {
             // Neither the waiting client nor billing would be notified when a background response completes.
-            Wish::Background if request_outline::boolean("background", raw)? => {
+            StateField::Background if request_outline::parse_bool("background", raw)? => {
                 return Err(Error::invalid(
                     "background",
                     "Background responses are not supported. Remove the `background` parameter.",
                 ));
             }
-            Wish::Background => {}
-            Wish::Store => wishes.store = raw == "null" || request_outline::boolean("store", raw)?,
-            Wish::Previous => {
+            StateField::Background => {}
+            StateField::Store => wishes.store = raw == "null" || request_outline::parse_bool("store", raw)?,
+            StateField::Previous => {
                 let read = serde_json::from_str(raw);
-                wishes.previous = read.map_err(|_| super::fields::wrong("previous_response_id", "a string"))?;
+                wishes.previous = read.map_err(|_| super::fields::type_error("previous_response_id", "a string"))?;
             }
         }
     }
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_response_is_stored_by_default_and_never_runs_in_the_background() {
-        let wishes = |body: &str| wishes(body.as_bytes()).map(|wishes| (wishes.store, wishes.previous));
+        let wishes = |body: &str| parse_state_options(body.as_bytes()).map(|wishes| (wishes.store, wishes.previous));
         for (body, expected) in [
             ("{}", (true, None)),
             (r#"{"store":null,"previous_response_id":null,"background":false}"#, (true, None)),

@@ -35,14 +35,14 @@ pub(crate) fn with_properties(schema: String) -> String {
 /// constraints.
 ///
 /// Source: `lib/_parse/_transform.py` in Anthropic's Python SDK, 2026-12.
-pub(crate) fn closed(schema: &str) -> String {
-    let Some(members) = Members::of(schema) else { return schema.to_owned() };
+pub(crate) fn close_objects(schema: &str) -> String {
+    let Some(members) = Members::parse(schema) else { return schema.to_owned() };
     object_text(|o| write_closed(o, &members, DEPTH_MAX - 1))
 }
 
 /// Returns the members of a nested schema, or `None` if the schema is copied unchanged.
-fn nested(raw: &str, depth: usize) -> Option<Members<'_>> {
-    (depth > 0).then(|| Members::of(raw)).flatten()
+fn nested_members(raw: &str, depth: usize) -> Option<Members<'_>> {
+    (depth > 0).then(|| Members::parse(raw)).flatten()
 }
 
 /// Writes a schema with `depth` more levels below it. All levels write to one buffer, so that the innermost text is copied once.
@@ -55,7 +55,7 @@ fn write_closed(o: &mut Object<'_>, Members(members): &Members<'_>, depth: usize
             | "maxLength" | "pattern" | "minItems" | "maxItems" | "uniqueItems" | "minProperties" | "maxProperties" => {
             }
             "properties" | "$defs" | "definitions" => {
-                let Members(schemas) = Members::of(raw).unwrap_or(Members(Vec::new()));
+                let Members(schemas) = Members::parse(raw).unwrap_or(Members(Vec::new()));
                 o.object(name, |o| schemas.iter().for_each(|(name, raw)| write_member(o, name, raw, depth)));
             }
             "items" => write_member(o, name, raw, depth),
@@ -63,8 +63,8 @@ fn write_closed(o: &mut Object<'_>, Members(members): &Members<'_>, depth: usize
                 // Anthropic does not support `oneOf`. For mutually exclusive schemas, `anyOf` is equivalent.
                 let name = if name == "oneOf" { "anyOf" } else { name };
                 o.array(name, |array| {
-                    for choice in json::first_elements(raw) {
-                        match nested(choice, depth) {
+                    for choice in json::iter_elements(raw) {
+                        match nested_members(choice, depth) {
                             Some(members) => array.object(|o| write_closed(o, &members, depth - 1)),
                             None => array.raw(choice),
                         }
@@ -80,7 +80,7 @@ fn write_closed(o: &mut Object<'_>, Members(members): &Members<'_>, depth: usize
 }
 
 fn write_member(o: &mut Object<'_>, name: &str, raw: &str, depth: usize) {
-    match nested(raw, depth) {
+    match nested_members(raw, depth) {
         Some(members) => o.object(name, |o| write_closed(o, &members, depth - 1)),
         None => o.raw(name, raw),
     };
@@ -108,6 +108,6 @@ mod tests {
             "items":{"type":"object","properties":{"x":{"$ref":"#/$defs/d"}}}},"minimum":{"oneOf":[{"type":"string","pattern":"a"},{"type":"null"}]}},
             "required":["z"],"additionalProperties":true,"$defs":{"d":{"type":"string","maxLength":2}}}"##;
         let expected = r##"{"type":"object","properties":{"z":{"type":"integer"},"a":{"type":"array","items":{"type":"object","properties":{"x":{"$ref":"#/$defs/d"}},"additionalProperties":false}},"minimum":{"anyOf":[{"type":"string"},{"type":"null"}]}},"required":["z"],"$defs":{"d":{"type":"string"}},"additionalProperties":false}"##;
-        assert_eq!(closed(schema), expected);
+        assert_eq!(close_objects(schema), expected);
     }
 }

@@ -9,16 +9,16 @@ use std::ops::Range;
 const SHARED_MIN: usize = 1 << 10;
 
 /// The number of trailing bytes used as the lookup key for a string.
-const TAIL: usize = 32;
+const TAIL_KEY_BYTES: usize = 32;
 
 /// A byte sequence stored in one or more segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pieces {
+pub struct SegmentedBytes {
     first: Bytes,
     rest: Vec<Bytes>,
 }
 
-impl Pieces {
+impl SegmentedBytes {
     /// Returns the total length in bytes.
     pub fn len(&self) -> usize {
         self.first.len() + self.rest.iter().map(Bytes::len).sum::<usize>()
@@ -30,7 +30,7 @@ impl Pieces {
     }
 
     /// Returns all segments as one contiguous buffer.
-    pub fn joined(&self) -> Bytes {
+    pub fn to_bytes(&self) -> Bytes {
         if self.rest.is_empty() {
             return self.first.clone();
         }
@@ -51,10 +51,10 @@ impl Pieces {
 
     /// Splits `written` into segments in which the long strings that also occur in `source` refer to the memory of
     /// `source`.
-    pub fn sharing(source: &Bytes, written: &[u8]) -> Self {
+    pub fn from_shared(source: &Bytes, written: &[u8]) -> Self {
         let mut known: HashMap<&[u8], VecDeque<Range<usize>>> = HashMap::new();
         for at in long_strings(source) {
-            known.entry(&source[at.end - TAIL..at.end]).or_default().push_back(at);
+            known.entry(&source[at.end - TAIL_KEY_BYTES..at.end]).or_default().push_back(at);
         }
         // Copy the unshared bytes into one buffer so that `written` can be freed.
         let mut own = Vec::new();
@@ -62,7 +62,7 @@ impl Pieces {
         let mut from = 0;
         for at in long_strings(written) {
             // Strings with the same suffix usually appear in the same order in both bodies.
-            let Some(alike) = known.get_mut(&written[at.end - TAIL..at.end]) else { continue };
+            let Some(alike) = known.get_mut(&written[at.end - TAIL_KEY_BYTES..at.end]) else { continue };
             let Some(theirs) = alike.pop_front() else { continue };
             alike.push_back(theirs.clone());
             let ours = &written[at.clone()];
@@ -103,13 +103,13 @@ impl Pieces {
     }
 }
 
-impl From<Bytes> for Pieces {
+impl From<Bytes> for SegmentedBytes {
     fn from(first: Bytes) -> Self {
         Self { first, rest: Vec::new() }
     }
 }
 
-impl IntoIterator for Pieces {
+impl IntoIterator for SegmentedBytes {
     type Item = Bytes;
     type IntoIter = std::iter::Chain<std::iter::Once<Bytes>, std::vec::IntoIter<Bytes>>;
 
@@ -126,7 +126,7 @@ fn long_strings(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
             let start = from + memchr::memchr(b'"', text.get(from..)?)? + 1;
             let mut end = start + memchr::memchr2(b'"', b'\\', &text[start..])?;
             if text[end] != b'"' {
-                end += json_string::end(&text[end..])?;
+                end += json_string::find_end(&text[end..])?;
             }
             from = end + 1;
             if end - start >= SHARED_MIN {
@@ -142,7 +142,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn long(letter: char, escape: &str) -> String {
-        [letter.to_string().repeat(SHARED_MIN), escape.to_owned(), letter.to_string().repeat(TAIL)].concat()
+        [letter.to_string().repeat(SHARED_MIN), escape.to_owned(), letter.to_string().repeat(TAIL_KEY_BYTES)].concat()
     }
 
     #[test]
@@ -151,13 +151,13 @@ mod tests {
         let image = long('b', "/+");
         let source = Bytes::from(format!(r#"{{"x":"{text}","url":"data:image/png;base64,{image}"}}"#));
         let written = format!(r#"{{"data":"{image}","y":["{text}","short"]}}"#);
-        let pieces = Pieces::sharing(&source, written.as_bytes());
-        assert_eq!(pieces.joined(), written);
+        let pieces = SegmentedBytes::from_shared(&source, written.as_bytes());
+        assert_eq!(pieces.to_bytes(), written);
         let in_source = |piece: &Bytes| source.as_ptr_range().contains(&piece.as_ptr());
         let shared: usize = pieces.clone().into_iter().filter(in_source).map(|piece| piece.len()).sum();
         assert_eq!(shared, text.len() + image.len());
-        let back = Pieces::sharing(&Bytes::from(written), &source);
-        assert_eq!((back.joined(), back.rest.len()), (source, 4));
+        let back = SegmentedBytes::from_shared(&Bytes::from(written), &source);
+        assert_eq!((back.to_bytes(), back.rest.len()), (source, 4));
     }
 
     proptest! {
@@ -175,7 +175,7 @@ mod tests {
             };
             let source = Bytes::from(text(&source));
             let written = text(&written);
-            prop_assert_eq!(Pieces::sharing(&source, written.as_bytes()).joined(), written);
+            prop_assert_eq!(SegmentedBytes::from_shared(&source, written.as_bytes()).to_bytes(), written);
         }
     }
 }

@@ -7,7 +7,7 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
-use crate::endpoints::Sent;
+use crate::endpoints::RequestEncoding;
 use crate::error::Error;
 use crate::{Route, Wire};
 use serde_json::Value;
@@ -15,7 +15,7 @@ use serde_json::Value;
 /// A request with at most this many values exceeds no limit, and its structure is not counted against the memory budget.
 pub const UNCOUNTED_VALUES_MAX: usize = 10_000;
 
-/// The most values that [`tree`] parses.
+/// The most values that [`parse_tree`] parses.
 const TREE_VALUES_MAX: usize = 100_000;
 
 /// The bytes that translation may add to a request by repeating its text, beyond the size of the request itself.
@@ -45,7 +45,7 @@ impl Input {
     /// Returns the input type of the requests on a route.
     pub fn from_route(route: &Route) -> Self {
         match route.kind {
-            Some(kind) if kind.sent != Sent::Socket => Self::Texts,
+            Some(kind) if kind.sent != RequestEncoding::Socket => Self::Texts,
             None if route.wire == Wire::Embeddings => Self::Texts,
             _ => Self::Conversation,
         }
@@ -112,7 +112,7 @@ impl Shape {
         scan::scan(input, text).map_err(|(item, field)| {
             let message = format!(
                 "A request cannot have more than {} {}. Split this one into smaller requests.",
-                grouped(input.limit(item)),
+                format_thousands(input.limit(item)),
                 item.name()
             );
             Error::Invalid { message, param: field.map(Into::into) }
@@ -133,7 +133,7 @@ impl Shape {
 
 /// Whether a text certainly has at most `most` values. This is several times as fast as counting, but includes commas inside strings.
 pub fn is_within(text: &[u8], most: usize) -> bool {
-    text.len() < most || json_string::values_at_most(text) <= most
+    text.len() < most || json_string::max_value_count(text) <= most
 }
 
 /// Checks a request and returns [`Shape::parsed_bytes`], or 0 for a request with few values.
@@ -164,7 +164,7 @@ pub fn is_small_tree(text: &[u8]) -> bool {
 
 /// Parses JSON that [`check`] has not counted, such as a provider's error or JSON inside a string. Returns `None` if it is invalid or has
 /// too many values.
-pub fn tree(text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Value> {
+pub fn parse_tree(text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Value> {
     is_small_tree(text.as_ref()).then(|| serde_json::from_slice(text.as_ref()).ok()).flatten()
 }
 
@@ -181,12 +181,12 @@ pub(crate) fn check_repeated(repeated: usize, request_bytes: usize) -> Result<()
     let message = format!(
         "This model's provider does not support tool namespaces, so the gateway copies each namespace's name and \
          description into its tools. The copies exceed the limit of {} bytes. Shorten the descriptions.",
-        grouped(limit)
+        format_thousands(limit)
     );
     Err(Error::invalid("tools", message))
 }
 
 /// Formats a count with thousands separators.
-fn grouped(count: usize) -> String {
-    if count < 1_000 { count.to_string() } else { format!("{},{:03}", grouped(count / 1_000), count % 1_000) }
+fn format_thousands(count: usize) -> String {
+    if count < 1_000 { count.to_string() } else { format!("{},{:03}", format_thousands(count / 1_000), count % 1_000) }
 }

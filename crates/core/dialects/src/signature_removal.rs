@@ -2,24 +2,24 @@
 //! provider, which would reject them.
 
 use crate::Wire;
-use crate::fields::{At, Fields, Members, elements};
-use crate::gemini::write::NO_SIGNATURE;
+use crate::fields::{Fields, JsonNode, Members, elements};
+use crate::gemini::write::PLACEHOLDER_SIGNATURE;
 use crate::json_writer::{Array, Object, array_text, object_text};
 
 /// Removes signed reasoning from an upstream request body. Returns `None` if there is none.
 ///
 /// Tool calls are kept. For Gemini, their signatures are replaced with Google's placeholder.
-pub fn without_seals(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
-    let (list, inner) = wire.sealed_lists()?;
+pub fn strip_signatures(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
+    let (list, inner) = wire.signed_arrays()?;
     let mut has_seals = false;
     let Members(members) = serde_json::from_slice(body).ok()?;
     let written = members_text(&members, list, |array, turn| {
         if inner.is_empty() {
-            has_seals |= put(array, turn, wire);
+            has_seals |= write_unsigned(array, turn, wire);
             return;
         }
         let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(turn.raw) else { return array.raw(turn.raw) };
-        array.raw(&members_text(&members, inner, |array, part| has_seals |= put(array, part, wire)));
+        array.raw(&members_text(&members, inner, |array, part| has_seals |= write_unsigned(array, part, wire)));
     });
     has_seals.then(|| written.into_bytes())
 }
@@ -28,7 +28,7 @@ pub fn without_seals(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
 fn members_text(
     members: &[(std::borrow::Cow<'_, str>, &str)],
     list: &str,
-    mut write: impl FnMut(&mut Array<'_>, &At<'_>),
+    mut write: impl FnMut(&mut Array<'_>, &JsonNode<'_>),
 ) -> String {
     object_text(|o: &mut Object<'_>| {
         for (name, raw) in members {
@@ -43,9 +43,9 @@ fn members_text(
 }
 
 /// Writes a part without its signature, or omits a signed reasoning block. Returns whether the part was signed.
-fn put(array: &mut Array<'_>, part: &At<'_>, wire: Wire) -> bool {
+fn write_unsigned(array: &mut Array<'_>, part: &JsonNode<'_>, wire: Wire) -> bool {
     let is_sealed = match wire {
-        Wire::Gemini => return put_geminis(array, part),
+        Wire::Gemini => return write_unsigned_gemini(array, part),
         Wire::Responses => is_one_of(part, &["\"reasoning\""]),
         Wire::Anthropic | Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
             is_one_of(part, &["\"thinking\"", "\"redacted_thinking\""])
@@ -57,11 +57,11 @@ fn put(array: &mut Array<'_>, part: &At<'_>, wire: Wire) -> bool {
     is_sealed
 }
 
-fn is_one_of(part: &At<'_>, types: &[&str]) -> bool {
-    Fields::of("", part.raw).is_ok_and(|mut fields| fields.take("type").is_some_and(|of| types.contains(&of)))
+fn is_one_of(part: &JsonNode<'_>, types: &[&str]) -> bool {
+    Fields::parse("", part.raw).is_ok_and(|mut fields| fields.take("type").is_some_and(|of| types.contains(&of)))
 }
 
-fn put_geminis(array: &mut Array<'_>, part: &At<'_>) -> bool {
+fn write_unsigned_gemini(array: &mut Array<'_>, part: &JsonNode<'_>) -> bool {
     let is_seal = |name: &str| matches!(name, "thoughtSignature" | "thought_signature");
     let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(part.raw) else {
         array.raw(part.raw);
@@ -73,7 +73,7 @@ fn put_geminis(array: &mut Array<'_>, part: &At<'_>) -> bool {
         for (name, raw) in &members {
             match is_seal(name) {
                 false => _ = o.raw(name, raw),
-                true if is_call => _ = o.text(name, NO_SIGNATURE),
+                true if is_call => _ = o.text(name, PLACEHOLDER_SIGNATURE),
                 true => {}
             }
         }
@@ -87,7 +87,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn without(wire: Wire, body: &Value) -> Option<Value> {
-        without_seals(wire, body.to_string().as_bytes()).map(|body| serde_json::from_slice(&body).unwrap())
+        strip_signatures(wire, body.to_string().as_bytes()).map(|body| serde_json::from_slice(&body).unwrap())
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //! tagged with the provider's name.
 
 use crate::chat::{Part, Request};
-use crate::fields::{At, Fields, Members, elements};
-use crate::gemini::write::NO_SIGNATURE;
+use crate::fields::{Fields, JsonNode, Members, elements};
+use crate::gemini::write::PLACEHOLDER_SIGNATURE;
 use crate::json_writer::{Array, Object, array_text, object_text};
 use crate::{Family, Wire};
 use base64::Engine;
@@ -13,51 +13,51 @@ use base64::engine::general_purpose::STANDARD;
 use memchr::memmem;
 
 /// The separator between the provider name and the signature. Signatures never contain this character.
-const OF: char = ':';
+const TAG_SEPARATOR: char = ':';
 
 /// The prefix of reasoning text that is stored in a tool call's signature. The result is base64-encoded, because Gemini
 /// clients treat signatures as bytes.
-const CARRIED: &[u8] = b"tokligence-thoughts:";
+const REASONING_PREFIX: &[u8] = b"tokligence-thoughts:";
 
 /// Encodes unsigned reasoning as the signature of the following tool call. Gemini agents send back only that signature.
-pub(crate) fn carry(reasoning: &str) -> String {
-    STANDARD.encode([CARRIED, reasoning.as_bytes()].concat())
+pub(crate) fn encode_reasoning(reasoning: &str) -> String {
+    STANDARD.encode([REASONING_PREFIX, reasoning.as_bytes()].concat())
 }
 
-/// Decodes the reasoning that [`carry`] stored in a tool call's signature.
-pub(crate) fn carried(seal: &str) -> Option<String> {
+/// Decodes the reasoning that [`encode_reasoning`] stored in a tool call's signature.
+pub(crate) fn decode_reasoning(seal: &str) -> Option<String> {
     // Base64 encodes groups of three bytes, so only complete groups form a stable prefix.
-    let start = STANDARD.encode(&CARRIED[..CARRIED.len() / 3 * 3]);
+    let start = STANDARD.encode(&REASONING_PREFIX[..REASONING_PREFIX.len() / 3 * 3]);
     let bytes = STANDARD.decode(Some(seal).filter(|seal| seal.starts_with(&start))?).ok()?;
-    String::from_utf8(bytes.strip_prefix(CARRIED)?.to_vec()).ok()
+    String::from_utf8(bytes.strip_prefix(REASONING_PREFIX)?.to_vec()).ok()
 }
 
 /// Tags a signature with its provider's name for a client of another API family. The result is base64-encoded for
 /// Gemini clients, which treat signatures as bytes.
-pub(crate) fn named(vendor: &str, seal: &str, client: Family) -> String {
-    let named = format!("{vendor}{OF}{seal}");
+pub(crate) fn tag_signature(vendor: &str, seal: &str, client: Family) -> String {
+    let named = format!("{vendor}{TAG_SEPARATOR}{seal}");
     if client.vendor().seals_are_bytes { STANDARD.encode(named) } else { named }
 }
 
 /// Decodes a tagged, base64-encoded signature that a Gemini client sent back.
-fn of_bytes(seal: &str) -> Option<String> {
+fn decode_tagged(seal: &str) -> Option<String> {
     let is_named = Family::ALL.iter().any(|family| seal.starts_with(&family.vendor().seals[1][1..]));
     String::from_utf8(STANDARD.decode(Some(seal).filter(|_| is_named)?).ok()?).ok()
 }
 
 /// Removes the signatures that the target provider would reject, and strips the tags from the others.
-pub(crate) fn fit(request: &mut Request, from: Family, to: Family) {
+pub(crate) fn adapt(request: &mut Request, from: Family, to: Family) {
     let fits = |seal: &mut String| {
-        if let Some(named) = from.vendor().seals_are_bytes.then(|| of_bytes(seal)).flatten() {
+        if let Some(named) = from.vendor().seals_are_bytes.then(|| decode_tagged(seal)).flatten() {
             *seal = named;
         }
-        match seal.split_once(OF) {
+        match seal.split_once(TAG_SEPARATOR) {
             Some((vendor, own)) => {
                 let is_own = vendor == to.vendor().name;
                 *seal = own.to_owned();
                 is_own
             }
-            None => from == to || from == Family::Openai && !is_openais(seal),
+            None => from == to || from == Family::Openai && !is_from_openai(seal),
         }
     };
     for turn in &mut request.turns {
@@ -78,35 +78,36 @@ pub(crate) fn fit(request: &mut Request, from: Family, to: Family) {
 
 /// Returns whether a signature is from OpenAI. OpenAI's encrypted reasoning is a Fernet token, which has a fixed
 /// prefix.
-fn is_openais(seal: &str) -> bool {
+fn is_from_openai(seal: &str) -> bool {
     seal.starts_with("gAAAA")
 }
 
 /// Returns whether a passthrough request may contain reasoning from other providers.
 pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
-    if wire.sealed_lists().is_none() {
+    if wire.signed_arrays().is_none() {
         return false;
     }
-    let is_there = |mark: &str| string_with(body, mark).is_some();
-    others(wire.family()).any(is_there) || wire.family().vendor().seals_are_bytes && is_there(&carried_start())
+    let is_there = |mark: &str| find_string_prefix(body, mark).is_some();
+    foreign_prefixes(wire.family()).any(is_there)
+        || wire.family().vendor().seals_are_bytes && is_there(&reasoning_json_prefix())
 }
 
 /// Returns a passthrough request without reasoning from other providers, or `None` if it has no such reasoning.
-pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
-    let (list, inner) = wire.sealed_lists()?;
+pub(crate) fn strip_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
+    let (list, inner) = wire.signed_arrays()?;
     let own = wire.family();
-    if let Some(repaired) = own.vendor().seals_are_bytes.then(|| without_carried(body)).flatten() {
-        return Some(without_foreign(wire, &repaired).unwrap_or(repaired));
+    if let Some(repaired) = own.vendor().seals_are_bytes.then(|| strip_embedded_reasoning(body)).flatten() {
+        return Some(strip_foreign(wire, &repaired).unwrap_or(repaired));
     }
-    if !others(own).any(|mark| string_with(body, mark).is_some()) {
+    if !foreign_prefixes(own).any(|mark| find_string_prefix(body, mark).is_some()) {
         return None;
     }
-    let Members(members) = Members::of_body(body)?;
+    let Members(members) = Members::from_body(body)?;
     let written = object_text(|o| {
         for (name, raw) in &members {
             match elements(list, raw) {
                 Ok(turns) if name == list => {
-                    o.array(list, |array| turns.iter().for_each(|turn| put(array, turn, inner, own)))
+                    o.array(list, |array| turns.iter().for_each(|turn| write_without_foreign(array, turn, inner, own)))
                 }
                 _ => o.raw(name, raw),
             };
@@ -118,37 +119,37 @@ pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
 /// Returns the offset of the first JSON string that starts with `start`, which includes the opening quote.
 ///
 /// Escaped quotes are skipped, because agents read files that can contain anything.
-fn string_with(body: &[u8], start: &str) -> Option<usize> {
+fn find_string_prefix(body: &[u8], start: &str) -> Option<usize> {
     memmem::find_iter(body, start).find(|at| !body[..*at].ends_with(b"\\"))
 }
 
 /// Returns the JSON prefix of a signature that contains reasoning text, including the opening quote.
-fn carried_start() -> String {
-    format!("\"{}", STANDARD.encode(&CARRIED[..CARRIED.len() / 3 * 3]))
+fn reasoning_json_prefix() -> String {
+    format!("\"{}", STANDARD.encode(&REASONING_PREFIX[..REASONING_PREFIX.len() / 3 * 3]))
 }
 
 /// Replaces each signature that contains another model's reasoning with Google's placeholder for a missing signature.
-fn without_carried(body: &[u8]) -> Option<Vec<u8>> {
-    let start = carried_start();
+fn strip_embedded_reasoning(body: &[u8]) -> Option<Vec<u8>> {
+    let start = reasoning_json_prefix();
     let mut out = Vec::new();
     let mut rest = body;
-    while let Some(at) = string_with(rest, &start) {
+    while let Some(at) = find_string_prefix(rest, &start) {
         let end = at + 1 + memchr::memchr(b'"', &rest[at + 1..])?;
         out.extend_from_slice(&rest[..=at]);
-        out.extend_from_slice(NO_SIGNATURE.as_bytes());
+        out.extend_from_slice(PLACEHOLDER_SIGNATURE.as_bytes());
         rest = &rest[end..];
     }
     (rest.len() < body.len()).then(|| [&out, rest].concat())
 }
 
 /// Returns the JSON prefixes of other providers' tagged signatures.
-fn others(own: Family) -> impl Iterator<Item = &'static str> {
+fn foreign_prefixes(own: Family) -> impl Iterator<Item = &'static str> {
     let forms = if own.vendor().seals_are_bytes { 2 } else { 1 };
     let others = Family::ALL.into_iter().filter(move |family| *family != own);
     others.flat_map(move |family| family.vendor().seals.into_iter().take(forms))
 }
 
-fn put(array: &mut Array<'_>, turn: &At<'_>, inner: &str, own: Family) {
+fn write_without_foreign(array: &mut Array<'_>, turn: &JsonNode<'_>, inner: &str, own: Family) {
     if inner.is_empty() {
         if !is_foreign(turn, own) {
             array.raw(turn.raw);
@@ -169,10 +170,13 @@ fn put(array: &mut Array<'_>, turn: &At<'_>, inner: &str, own: Family) {
     });
 }
 
-fn is_foreign(part: &At<'_>, own: Family) -> bool {
-    let Ok(mut fields) = Fields::of("", part.raw) else { return false };
+fn is_foreign(part: &JsonNode<'_>, own: Family) -> bool {
+    let Ok(mut fields) = Fields::parse("", part.raw) else { return false };
     let names = ["signature", "data", "thoughtSignature", "thought_signature", "encrypted_content"];
-    names.into_iter().filter_map(|name| fields.take(name)).any(|seal| others(own).any(|mark| seal.starts_with(mark)))
+    names
+        .into_iter()
+        .filter_map(|name| fields.take(name))
+        .any(|seal| foreign_prefixes(own).any(|mark| seal.starts_with(mark)))
 }
 
 #[cfg(test)]
@@ -182,11 +186,11 @@ mod tests {
 
     #[test]
     fn text_that_quotes_a_signature_is_not_signed() {
-        for (wire, seal) in [(Wire::Anthropic, "openai:a".to_owned()), (Wire::Gemini, carry("hm"))] {
+        for (wire, seal) in [(Wire::Anthropic, "openai:a".to_owned()), (Wire::Gemini, encode_reasoning("hm"))] {
             let body = |text: String| json!({"contents": [{"parts": [{"text": text}]}]}).to_string().into_bytes();
             assert!(may_have_foreign(wire, &body(seal.clone())));
             let quoting = body(format!("let seal = \"{seal}\";"));
-            assert!(!may_have_foreign(wire, &quoting) && without_foreign(wire, &quoting).is_none(), "{wire:?}");
+            assert!(!may_have_foreign(wire, &quoting) && strip_foreign(wire, &quoting).is_none(), "{wire:?}");
         }
     }
 }

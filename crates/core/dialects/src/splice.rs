@@ -4,20 +4,20 @@
 //! the edits are preserved.
 
 use super::Wire;
-use super::fields::{Fields, wrong};
+use super::fields::{Fields, type_error};
 use super::json::{self, Field, range_in};
 use super::json_writer::quoted;
-use super::request_outline::{RequestOutline, boolean};
-use crate::chat::{Changes, Effort, Thinking};
+use super::request_outline::{RequestOutline, parse_bool};
+use crate::chat::{Effort, RequestChanges, Thinking};
 use crate::error::Error;
-use crate::segmented_bytes::Pieces;
+use crate::segmented_bytes::SegmentedBytes;
 use crate::tokens::INLINE_BYTES_MAX;
 use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::ops::Range;
 
 /// Applies `changes` to the request body. Returns the new body and whether the reasoning setting was changed.
-pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> (Pieces, bool) {
+pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> (SegmentedBytes, bool) {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut first = String::new();
     if asked.head.model != changes.model || asked.models.len() > 1 {
@@ -31,17 +31,17 @@ pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>)
     if asked.wire == Wire::Chat {
         rename_caps(asked, body, changes, &mut edits);
     }
-    let thinking = other_thinking(asked, body, changes);
+    let thinking = thinking_edit(asked, body, changes);
     edits.extend(thinking.clone());
     if asked.wire == Wire::Chat && !changes.profile.vendor.developer {
-        edits.extend(asked.developers(body).into_iter().map(|at| (at, "\"system\"".to_owned())));
+        edits.extend(asked.developer_role_ranges(body).into_iter().map(|at| (at, "\"system\"".to_owned())));
     }
     if asked.wire == Wire::Chat && asked.head.stream {
         if asked.stream_options.is_empty() {
             first.push_str(r#""stream_options":{"include_usage":true},"#);
         }
         for at in &asked.stream_options {
-            edits.extend(ask_for_usage(body, at));
+            edits.extend(include_usage_edits(body, at));
         }
     }
     if !first.is_empty() {
@@ -51,33 +51,38 @@ pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>)
 }
 
 /// Renames `max_tokens` to the field name that the model requires.
-fn rename_caps(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>, edits: &mut Vec<(Range<usize>, String)>) {
-    const OLDER: &[u8] = b"\"max_tokens\"";
-    if changes.output_field == "max_tokens" || !changes.profile.insists_on_newer_cap() {
+fn rename_caps(
+    asked: &RequestOutline,
+    body: &Bytes,
+    changes: RequestChanges<'_>,
+    edits: &mut Vec<(Range<usize>, String)>,
+) {
+    const LEGACY_FIELD: &[u8] = b"\"max_tokens\"";
+    if changes.output_field == "max_tokens" || !changes.profile.requires_newer_cap_field() {
         return;
     }
     for cap in &asked.caps {
         let name = body[..cap.value.start].trim_ascii_end().strip_suffix(b":").map(<[u8]>::trim_ascii_end);
-        if let Some(name) = name.filter(|name| name.ends_with(OLDER)) {
-            edits.push((name.len() - OLDER.len()..name.len(), quoted(changes.output_field)));
+        if let Some(name) = name.filter(|name| name.ends_with(LEGACY_FIELD)) {
+            edits.push((name.len() - LEGACY_FIELD.len()..name.len(), quoted(changes.output_field)));
         }
     }
 }
 
 /// Returns an edit that replaces the client's reasoning setting if the model does not support it.
-fn other_thinking(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> Option<(Range<usize>, String)> {
-    let member = |name: &str| from_utf8(&body[asked.range_of(name)?]).ok();
+fn thinking_edit(asked: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> Option<(Range<usize>, String)> {
+    let member = |name: &str| from_utf8(&body[asked.field_range(name)?]).ok();
     let raw = match asked.wire {
         Wire::Chat => member("reasoning_effort")?,
-        Wire::Responses => Fields::of("", member("reasoning")?).ok()?.take("effort")?,
+        Wire::Responses => Fields::parse("", member("reasoning")?).ok()?.take("effort")?,
         Wire::Anthropic if changes.profile.is_claude() => {
             let raw = member("thinking")?;
-            return Some((range_in(body, raw), changes.profile.model.form_of_thinking(raw)?));
+            return Some((range_in(body, raw), changes.profile.model.adapt_thinking(raw)?));
         }
         _ => return None,
     };
     let word = raw.trim_matches('"');
-    let how = if word == "none" { Thinking::Off } else { Thinking::Effort(Effort::of(word)?) };
+    let how = if word == "none" { Thinking::Off } else { Thinking::Effort(Effort::parse(word)?) };
     let taken = changes.profile.model.effort(how).filter(|taken| *taken != word)?;
     Some((range_in(body, raw), quoted(taken)))
 }
@@ -86,7 +91,7 @@ fn other_thinking(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) ->
 /// parser that uses that duplicate would otherwise see no limit.
 fn splice_caps(
     asked: &RequestOutline,
-    changes: Changes<'_>,
+    changes: RequestChanges<'_>,
     edits: &mut Vec<(Range<usize>, String)>,
     first: &mut String,
 ) {
@@ -121,10 +126,10 @@ pub(super) fn wants_usage(raw: &str) -> Result<bool, Error> {
     if raw == "null" {
         return Ok(false);
     }
-    let members = json::members::<IncludeUsage>(raw).map_err(|_| wrong("stream_options", "an object"))?;
+    let members = json::members::<IncludeUsage>(raw).map_err(|_| type_error("stream_options", "an object"))?;
     let mut wants = false;
     for member in members {
-        wants |= boolean("stream_options", member.raw)?;
+        wants |= parse_bool("stream_options", member.raw)?;
     }
     Ok(wants)
 }
@@ -133,12 +138,12 @@ pub(super) fn wants_usage(raw: &str) -> Result<bool, Error> {
 struct IncludeUsage;
 
 impl Field for IncludeUsage {
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         (name == "include_usage").then_some(Self)
     }
 }
 
-fn ask_for_usage(body: &Bytes, at: &Range<usize>) -> Vec<(Range<usize>, String)> {
+fn include_usage_edits(body: &Bytes, at: &Range<usize>) -> Vec<(Range<usize>, String)> {
     let raw = from_utf8(&body[at.clone()]).expect("the body was read as UTF-8");
     let Ok(members) = json::members::<IncludeUsage>(raw) else {
         return vec![(at.clone(), r#"{"include_usage":true}"#.to_owned())];
@@ -153,7 +158,7 @@ fn ask_for_usage(body: &Bytes, at: &Range<usize>) -> Vec<(Range<usize>, String)>
 
 /// Applies the edits to `body`. A small body is copied, which is cheaper than sending segments. A large body shares its
 /// unchanged bytes with the result.
-fn apply(body: &Bytes, mut edits: Vec<(Range<usize>, String)>) -> Pieces {
+fn apply(body: &Bytes, mut edits: Vec<(Range<usize>, String)>) -> SegmentedBytes {
     if edits.is_empty() {
         return body.clone().into();
     }
@@ -161,7 +166,7 @@ fn apply(body: &Bytes, mut edits: Vec<(Range<usize>, String)>) -> Pieces {
     edits.sort_by_key(|(at, _)| (at.start, at.end));
     let mut from = 0;
     if body.len() > INLINE_BYTES_MAX {
-        let mut pieces = Pieces::default();
+        let mut pieces = SegmentedBytes::default();
         for (at, text) in edits {
             pieces.push(body.slice(from..at.start));
             pieces.push(text.into());
@@ -184,8 +189,8 @@ fn apply(body: &Bytes, mut edits: Vec<(Range<usize>, String)>) -> Pieces {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chat::Caching;
-    use crate::openai::head as read;
+    use crate::chat::PromptCaching;
+    use crate::openai::parse_outline as read;
     use proptest::prelude::*;
     use serde_json::{Map, Value, json};
 
@@ -193,20 +198,21 @@ mod tests {
         let body = Bytes::copy_from_slice(body.as_bytes());
         let read = read(&body).unwrap();
         let output_max = Some(read.head.output_max.unwrap_or(1_024));
-        let profile = crate::models::Profile::of(Wire::Chat, Some("api.openai.com"), model);
-        let changes = Changes { model, output_max, output_field: "max_tokens", profile, caching: Caching::Off };
-        String::from_utf8(splice(&read, &body, changes).0.joined().to_vec()).unwrap()
+        let profile = crate::models::Profile::lookup(Wire::Chat, Some("api.openai.com"), model);
+        let changes =
+            RequestChanges { model, output_max, output_field: "max_tokens", profile, caching: PromptCaching::Off };
+        String::from_utf8(splice(&read, &body, changes).0.to_bytes().to_vec()).unwrap()
     }
 
     #[test]
     fn a_cap_that_is_the_first_field_of_a_stream_request_is_renamed() {
         let body =
             Bytes::from(r#"{"max_tokens":50,"model":"o3","messages":[{"role":"user","content":"a"}],"stream":true}"#);
-        let profile = crate::models::Profile::of(Wire::Chat, Some("api.openai.com"), "o3");
+        let profile = crate::models::Profile::lookup(Wire::Chat, Some("api.openai.com"), "o3");
         let output_max = Some(50);
         let output_field = "max_completion_tokens";
-        let changes = Changes { model: "o3", output_max, output_field, profile, caching: Caching::Off };
-        let written = splice(&read(&body).unwrap(), &body, changes).0.joined();
+        let changes = RequestChanges { model: "o3", output_max, output_field, profile, caching: PromptCaching::Off };
+        let written = splice(&read(&body).unwrap(), &body, changes).0.to_bytes();
         assert!(written.starts_with(br#"{"stream_options":{"include_usage":true},"max_completion_tokens":50,"#));
     }
 

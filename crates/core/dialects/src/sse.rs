@@ -1,12 +1,12 @@
 //! An incremental scanner for server-sent events.
 //!
-//! The scanner splits a stream at event boundaries, passes each event's data to a [`Judge`], and removes the parts that
+//! The scanner splits a stream at event boundaries, passes each event's data to a [`EventInspector`], and removes the parts that
 //! the judge drops. Forwarded bytes are not copied unless an event spans several chunks.
 //!
 //! Lines end with LF or CRLF. Source: WHATWG HTML, 9.2.6 (2026-11). No known upstream ends lines with a lone CR, so a
 //! lone CR is treated as data.
 
-use crate::chat::Keep;
+use crate::chat::EventAction;
 use bytes::{Bytes, BytesMut};
 use std::borrow::Cow;
 use std::ops::Range;
@@ -28,9 +28,9 @@ pub fn write(out: &mut Vec<u8>, name: Option<&str>, data: &str) {
 pub struct EventTooLarge;
 
 /// A consumer that inspects the data of each event for [`Scanner::push`].
-pub trait Judge {
+pub trait EventInspector {
     /// Returns which part of an event to forward to the client.
-    fn judge(&mut self, data: &[u8]) -> Keep;
+    fn inspect(&mut self, data: &[u8]) -> EventAction;
     /// Returns whether the end-of-stream marker has been seen. Everything after the marker is ignored.
     fn is_done(&self) -> bool;
 }
@@ -55,36 +55,36 @@ impl Scanner {
     ///
     /// # Errors
     /// Returns an error if an event exceeds the size limit.
-    pub fn push(&mut self, chunk: Bytes, judge: &mut impl Judge) -> Result<Bytes, EventTooLarge> {
+    pub fn push(&mut self, chunk: Bytes, judge: &mut impl EventInspector) -> Result<Bytes, EventTooLarge> {
         if !self.carry.is_empty() {
             self.carry.extend_from_slice(&chunk);
             let scan = scan(&self.carry, self.line, judge)?;
             let whole = self.carry.split_to(scan.end).freeze();
             self.line = scan.line - scan.end;
-            self.check()?;
-            return Ok(cut(whole, &scan.cuts));
+            self.check_size()?;
+            return Ok(remove_ranges(whole, &scan.cuts));
         }
         let scan = scan(&chunk, 0, judge)?;
         if scan.end < chunk.len() && !judge.is_done() {
             self.carry.extend_from_slice(&chunk[scan.end..]);
             self.line = scan.line - scan.end;
-            self.check()?;
+            self.check_size()?;
         }
-        Ok(cut(chunk.slice(..scan.end), &scan.cuts))
+        Ok(remove_ranges(chunk.slice(..scan.end), &scan.cuts))
     }
 
     /// Handles the end of the stream and returns the last event if it lacks its terminating blank line.
-    pub fn finish(&mut self, judge: &mut impl Judge) -> Bytes {
+    pub fn finish(&mut self, judge: &mut impl EventInspector) -> Bytes {
         let rest = self.carry.split().freeze();
         self.line = 0;
         if rest.is_empty() || judge.is_done() {
             return Bytes::new();
         }
         let mut cuts = Vec::new();
-        end_event(&rest, 0..rest.len(), judge, &mut cuts).map_or_else(|_| Bytes::new(), |()| cut(rest, &cuts))
+        end_event(&rest, 0..rest.len(), judge, &mut cuts).map_or_else(|_| Bytes::new(), |()| remove_ranges(rest, &cuts))
     }
 
-    fn check(&self) -> Result<(), EventTooLarge> {
+    fn check_size(&self) -> Result<(), EventTooLarge> {
         if self.carry.len() > self.event_bytes_max { Err(EventTooLarge) } else { Ok(()) }
     }
 }
@@ -98,7 +98,7 @@ struct Scan {
     cuts: Vec<Range<usize>>,
 }
 
-fn scan(bytes: &[u8], from: usize, judge: &mut impl Judge) -> Result<Scan, EventTooLarge> {
+fn scan(bytes: &[u8], from: usize, judge: &mut impl EventInspector) -> Result<Scan, EventTooLarge> {
     let mut scan = Scan { end: 0, line: from, cuts: Vec::new() };
     while let Some(length) = memchr::memchr(b'\n', &bytes[scan.line..]) {
         let line = &bytes[scan.line..scan.line + length];
@@ -118,17 +118,17 @@ fn scan(bytes: &[u8], from: usize, judge: &mut impl Judge) -> Result<Scan, Event
 fn end_event(
     bytes: &[u8],
     event: Range<usize>,
-    judge: &mut impl Judge,
+    judge: &mut impl EventInspector,
     cuts: &mut Vec<Range<usize>>,
 ) -> Result<(), EventTooLarge> {
-    let Some((data, at)) = data_of(&bytes[event.clone()]) else { return Ok(()) };
+    let Some((data, at)) = event_data(&bytes[event.clone()]) else { return Ok(()) };
     if !crate::shape::is_acceptable_response(&data) {
         return Err(EventTooLarge);
     }
-    match judge.judge(&data) {
-        Keep::All => {}
-        Keep::Nothing => cuts.push(event),
-        Keep::Without(part) => {
+    match judge.inspect(&data) {
+        EventAction::All => {}
+        EventAction::Nothing => cuts.push(event),
+        EventAction::Without(part) => {
             if let Some(at) = at {
                 cuts.push(event.start + at + part.start..event.start + at + part.end);
             }
@@ -138,7 +138,7 @@ fn end_event(
 }
 
 /// Returns the data of an event, together with its offset if the data is a single line.
-fn data_of(event: &[u8]) -> Option<(Cow<'_, [u8]>, Option<usize>)> {
+fn event_data(event: &[u8]) -> Option<(Cow<'_, [u8]>, Option<usize>)> {
     let mut found: Option<(Cow<'_, [u8]>, Option<usize>)> = None;
     let mut start = 0;
     let mut rest = event;
@@ -164,7 +164,7 @@ fn data_of(event: &[u8]) -> Option<(Cow<'_, [u8]>, Option<usize>)> {
     found
 }
 
-fn cut(bytes: Bytes, cuts: &[Range<usize>]) -> Bytes {
+fn remove_ranges(bytes: Bytes, cuts: &[Range<usize>]) -> Bytes {
     if cuts.is_empty() {
         return bytes;
     }
@@ -189,13 +189,13 @@ mod tests {
         done: bool,
     }
 
-    impl Judge for Notes {
-        fn judge(&mut self, data: &[u8]) -> Keep {
+    impl EventInspector for Notes {
+        fn inspect(&mut self, data: &[u8]) -> EventAction {
             let text = String::from_utf8_lossy(data).into_owned();
             self.done |= text == "[DONE]";
             let keep = match text.as_str() {
-                "drop" => Keep::Nothing,
-                _ => text.find("cut").map_or(Keep::All, |at| Keep::Without(at..at + 3)),
+                "drop" => EventAction::Nothing,
+                _ => text.find("cut").map_or(EventAction::All, |at| EventAction::Without(at..at + 3)),
             };
             self.data.push(text);
             keep

@@ -2,11 +2,11 @@
 //!
 //! Output after the stop sequence is still read, because it is billed, but it is not forwarded.
 
-use crate::chat::{Block, Event, Stop};
+use crate::chat::{Block, Event, StopReason};
 
 /// A filter that truncates the text of one response at the first stop sequence.
 #[derive(Debug)]
-pub(crate) struct Cutter {
+pub(crate) struct StopFilter {
     words: Vec<String>,
     /// The buffered end of the open text block, which may be the start of a stop sequence.
     held: String,
@@ -15,32 +15,33 @@ pub(crate) struct Cutter {
     stopped: Option<String>,
 }
 
-impl Cutter {
+impl StopFilter {
     pub(crate) fn new(words: &[String]) -> Option<Self> {
         let words = words.to_vec();
         (!words.is_empty()).then_some(Self { words, held: String::new(), is_text: false, stopped: None })
     }
 
     /// Filters the events at index `from` and later, in place.
-    pub(crate) fn cut(&mut self, events: &mut Vec<Event>, from: usize) {
+    pub(crate) fn apply(&mut self, events: &mut Vec<Event>, from: usize) {
         for event in events.split_off(from) {
             match event {
                 Event::Delta(text) if self.is_text && self.stopped.is_none() => {
                     self.held.push_str(&text);
-                    self.pass(events);
+                    self.emit_safe_text(events);
                 }
                 Event::Open(_) | Event::Delta(_) | Event::Signature(_) if self.stopped.is_some() => {}
                 Event::Open(block) => {
-                    self.release(events);
+                    self.flush(events);
                     self.is_text = block == Block::Text;
                     events.push(Event::Open(block));
                 }
                 Event::Stop(stop) => {
-                    self.release(events);
-                    events.push(Event::Stop(self.stopped.clone().map_or(stop, |word| Stop::Sequence(Some(word)))));
+                    self.flush(events);
+                    events
+                        .push(Event::Stop(self.stopped.clone().map_or(stop, |word| StopReason::Sequence(Some(word)))));
                 }
                 Event::Done => {
-                    self.release(events);
+                    self.flush(events);
                     events.push(Event::Done);
                 }
                 other => events.push(other),
@@ -49,12 +50,12 @@ impl Cutter {
     }
 
     /// Emits the buffered text that precedes a stop sequence or cannot be the start of one.
-    fn pass(&mut self, events: &mut Vec<Event>) {
+    fn emit_safe_text(&mut self, events: &mut Vec<Event>) {
         let found = self.words.iter().filter_map(|word| Some((self.held.find(word.as_str())?, word))).min();
         if let Some((at, word)) = found {
             self.stopped = Some(word.clone());
             self.held.truncate(at);
-            return self.release(events);
+            return self.flush(events);
         }
         let may_begin = |start: &str| self.words.iter().any(|word| word.starts_with(start));
         let kept = self.held.char_indices().map(|(at, _)| at).find(|&at| may_begin(&self.held[at..]));
@@ -63,7 +64,7 @@ impl Cutter {
         events.extend((!passed.is_empty()).then_some(Event::Delta(passed)));
     }
 
-    fn release(&mut self, events: &mut Vec<Event>) {
+    fn flush(&mut self, events: &mut Vec<Event>) {
         let held = std::mem::take(&mut self.held);
         events.extend((!held.is_empty()).then_some(Event::Delta(held)));
     }
@@ -77,22 +78,22 @@ mod tests {
     fn a_response_ends_before_its_stop_sequence_however_it_is_chunked() {
         let text = "one line\n\nand another";
         for size in 1..text.len() {
-            let mut cutter = Cutter::new(&["\n\n".to_owned()]).unwrap();
+            let mut cutter = StopFilter::new(&["\n\n".to_owned()]).unwrap();
             let mut events = vec![Event::Open(Block::Text)];
-            cutter.cut(&mut events, 0);
+            cutter.apply(&mut events, 0);
             for piece in text.as_bytes().chunks(size) {
                 let from = events.len();
                 events.push(Event::Delta(String::from_utf8(piece.to_vec()).unwrap()));
-                cutter.cut(&mut events, from);
+                cutter.apply(&mut events, from);
             }
             let from = events.len();
-            events.push(Event::Stop(Stop::End));
-            cutter.cut(&mut events, from);
+            events.push(Event::Stop(StopReason::End));
+            cutter.apply(&mut events, from);
             let said: String =
                 events.iter().map(|event| if let Event::Delta(text) = event { text } else { "" }).collect();
             assert_eq!(
                 (said.as_str(), events.last()),
-                ("one line", Some(&Event::Stop(Stop::Sequence(Some("\n\n".into())))))
+                ("one line", Some(&Event::Stop(StopReason::Sequence(Some("\n\n".into())))))
             );
         }
     }

@@ -17,7 +17,7 @@ use serde::de::IgnoredAny;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use stream::Lane;
+use stream::TextId;
 
 /// The maximum number of levels of JSON nested in strings that are visited.
 const DEPTH_MAX: usize = 4;
@@ -27,18 +27,18 @@ const LABEL_BYTES_MAX: usize = 256;
 
 /// The context in which a text appears.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Place<'a> {
+pub struct TextContext<'a> {
     /// The name of the field that contains the text, either directly or in an array.
     pub member: Cow<'a, str>,
     /// The name of the tool, if the text is part of a tool call's arguments.
     pub tool: Option<Cow<'a, str>>,
     /// The signature status, if the text is model reasoning.
-    pub thought: Option<Thought>,
+    pub thought: Option<ReasoningStatus>,
 }
 
 /// The signature status of a reasoning text, which determines whether it can be edited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Thought {
+pub enum ReasoningStatus {
     /// The reasoning is signed, so its provider rejects any edit.
     Sealed,
     /// The reasoning is unsigned and can be edited.
@@ -46,37 +46,37 @@ pub enum Thought {
 }
 
 /// A visitor for the texts in a body.
-pub trait Look {
+pub trait TextVisitor {
     /// Visits a text and returns its replacement, or `None` to keep it.
-    fn text(&mut self, place: &Place<'_>, text: &str) -> Option<String>;
+    fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String>;
 
     /// Reports content that the gateway cannot inspect, such as an image, a PDF or a file referenced by ID.
-    fn unreadable(&mut self);
+    fn visit_unreadable(&mut self);
 
     /// Visits the next chunk of a streamed text and returns the text to forward instead, or `None` to keep the chunk.
-    fn piece(&mut self, _: Lane, _: &str) -> Option<String> {
+    fn visit_chunk(&mut self, _: TextId, _: &str) -> Option<String> {
         None
     }
 }
 
 /// Passes every text in `body` to `looker`. Returns the edited body, or `None` if nothing was replaced.
-pub fn look(body: &str, looker: &mut dyn Look) -> Option<String> {
-    inner(body, &Place::default(), &[], looker, 0)
+pub fn visit(body: &str, looker: &mut dyn TextVisitor) -> Option<String> {
+    visit_json(body, &TextContext::default(), &[], looker, 0)
 }
 
-/// Works like [`look`] for a stream event. `pieces` lists the chunks of streamed text in the event.
-pub fn look_at_event(event: &str, pieces: &[(Range<usize>, Lane)], looker: &mut dyn Look) -> Option<String> {
-    inner(event, &Place::default(), pieces, looker, 0)
+/// Works like [`visit`] for a stream event. `pieces` lists the chunks of streamed text in the event.
+pub fn visit_event(event: &str, pieces: &[(Range<usize>, TextId)], looker: &mut dyn TextVisitor) -> Option<String> {
+    visit_json(event, &TextContext::default(), pieces, looker, 0)
 }
 
-fn inner(
+fn visit_json(
     body: &str,
-    outer: &Place<'_>,
-    pieces: &[(Range<usize>, Lane)],
-    looker: &mut dyn Look,
+    outer: &TextContext<'_>,
+    pieces: &[(Range<usize>, TextId)],
+    looker: &mut dyn TextVisitor,
     depth: usize,
 ) -> Option<String> {
-    let outline = Outline::of(body, depth > 0);
+    let outline = Outline::build(body, depth > 0);
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let lanes: BTreeMap<_, _> = pieces.iter().rev().map(|(at, lane)| ((at.start, at.end), lane)).collect();
     for token in &outline.tokens {
@@ -85,94 +85,96 @@ fn inner(
         match token.value {
             Value::Name if is_plain_name(raw) && !frame.is_data => {}
             Value::Name => {
-                let place = Place { member: Cow::Borrowed(""), ..place(body, &outline, token, outer) };
-                edits.extend(looker.text(&place, &unescaped(raw)).map(|text| (token.at.clone(), quoted(&text))));
+                let place = TextContext { member: Cow::Borrowed(""), ..text_context(body, &outline, token, outer) };
+                edits.extend(looker.visit_text(&place, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))));
             }
             Value::Number => {
                 if frame.is_data || is_data(name(body, token)) {
-                    let place = place(body, &outline, token, outer);
-                    edits.extend(looker.text(&place, raw).map(|text| (token.at.clone(), quoted(&text))));
+                    let place = text_context(body, &outline, token, outer);
+                    edits.extend(looker.visit_text(&place, raw).map(|text| (token.at.clone(), quoted(&text))));
                 }
             }
             Value::Text if let Some(&lane) = lanes.get(&(token.at.start, token.at.end)) => {
-                edits.extend(looker.piece(*lane, &unescaped(raw)).map(|text| (token.at.clone(), quoted(&text))));
+                edits.extend(looker.visit_chunk(*lane, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))));
             }
             Value::Text => {
-                edits.extend(text(body, &outline, token, outer, looker, depth).map(|text| (token.at.clone(), text)));
+                edits.extend(
+                    visit_token(body, &outline, token, outer, looker, depth).map(|text| (token.at.clone(), text)),
+                );
             }
         }
     }
-    (!edits.is_empty()).then(|| replaced(body, &edits))
+    (!edits.is_empty()).then(|| apply_edits(body, &edits))
 }
 
-fn text(
+fn visit_token(
     body: &str,
     outline: &Outline,
     token: &Token,
-    outer: &Place<'_>,
-    looker: &mut dyn Look,
+    outer: &TextContext<'_>,
+    looker: &mut dyn TextVisitor,
     depth: usize,
 ) -> Option<String> {
     let raw = &body[token.at.clone()];
     let member = name(body, token);
-    match kind(body, &outline.frames[token.frame], member, raw) {
-        Kind::Mark => None,
-        Kind::Unreadable => {
-            looker.unreadable();
+    match classify(body, &outline.frames[token.frame], member, raw) {
+        StringKind::Mark => None,
+        StringKind::Unreadable => {
+            looker.visit_unreadable();
             None
         }
-        Kind::Encoded(range) => {
-            let (Some(text), encoded) = (decoded(&raw[range.clone()]), &raw[range.clone()]) else {
-                looker.unreadable();
+        StringKind::Encoded(range) => {
+            let (Some(text), encoded) = (decode_base64(&raw[range.clone()]), &raw[range.clone()]) else {
+                looker.visit_unreadable();
                 return None;
             };
-            let place = place(body, outline, token, outer);
-            let changed = looker.text(&place, &text)?;
+            let place = text_context(body, outline, token, outer);
+            let changed = looker.visit_text(&place, &text)?;
             let encoded =
                 if encoded.contains(['-', '_']) { URL_SAFE.encode(changed) } else { STANDARD.encode(changed) };
             Some([&raw[..range.start], &encoded, &raw[range.end..]].concat())
         }
-        Kind::Text { is_elsewhere } => {
+        StringKind::Text { is_elsewhere } => {
             if is_elsewhere {
-                looker.unreadable();
+                looker.visit_unreadable();
             }
-            let place = place(body, outline, token, outer);
-            let text = unescaped(raw);
+            let place = text_context(body, outline, token, outer);
+            let text = unescape(raw);
             if depth < DEPTH_MAX && is_json(&text) {
-                return inner(&text, &place, &[], looker, depth + 1).map(|text| quoted(&text));
+                return visit_json(&text, &place, &[], looker, depth + 1).map(|text| quoted(&text));
             }
-            looker.text(&place, &text).map(|text| quoted(&text))
+            looker.visit_text(&place, &text).map(|text| quoted(&text))
         }
     }
 }
 
-fn place<'a>(body: &'a str, outline: &Outline, token: &Token, outer: &'a Place<'a>) -> Place<'a> {
+fn text_context<'a>(body: &'a str, outline: &Outline, token: &Token, outer: &'a TextContext<'a>) -> TextContext<'a> {
     let frame = &outline.frames[token.frame];
     let member = unescaped_name(name(body, token));
     let own_tool = is_data(&member).then(|| frame.name.clone()).flatten().or_else(|| frame.tool.clone());
-    let thought = match thought(body, frame, &member) {
+    let thought = match reasoning_status(body, frame, &member) {
         Some(thought) => Some(thought),
         None => outer.thought,
     };
-    Place {
+    TextContext {
         member: if member.is_empty() { outer.member.clone() } else { member },
         tool: own_tool.map(|at| unescaped_name(label(body, at))).or_else(|| outer.tool.clone()),
         thought,
     }
 }
 
-fn thought(body: &str, frame: &Frame, member: &str) -> Option<Thought> {
+fn reasoning_status(body: &str, frame: &Frame, member: &str) -> Option<ReasoningStatus> {
     let of_type = frame.of_type.clone().map(|at| &body[at]);
     match of_type {
-        Some("\"thinking\"") if frame.has_seal => Some(Thought::Sealed),
-        Some("\"thinking\"" | "\"thinking_delta\"") => Some(Thought::Open),
-        _ if frame.is_thought => Some(if frame.has_seal { Thought::Sealed } else { Thought::Open }),
-        _ => matches!(member, "reasoning_content" | "reasoning" | "thinking").then_some(Thought::Open),
+        Some("\"thinking\"") if frame.has_seal => Some(ReasoningStatus::Sealed),
+        Some("\"thinking\"" | "\"thinking_delta\"") => Some(ReasoningStatus::Open),
+        _ if frame.is_thought => Some(if frame.has_seal { ReasoningStatus::Sealed } else { ReasoningStatus::Open }),
+        _ => matches!(member, "reasoning_content" | "reasoning" | "thinking").then_some(ReasoningStatus::Open),
     }
 }
 
 /// The classification of a JSON string.
-enum Kind {
+enum StringKind {
     /// Protocol metadata, such as an ID, a type or a signature.
     Mark,
     /// Content that the gateway cannot inspect.
@@ -185,7 +187,7 @@ enum Kind {
     },
 }
 
-fn kind(body: &str, frame: &Frame, member: &str, raw: &str) -> Kind {
+fn classify(body: &str, frame: &Frame, member: &str, raw: &str) -> StringKind {
     let inner = 1..raw.len() - 1;
     let is_id = || raw[inner.clone()].bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));
     if !frame.is_data {
@@ -212,38 +214,38 @@ fn kind(body: &str, frame: &Frame, member: &str, raw: &str) -> Kind {
             | "service_tier"
                 if is_id() =>
             {
-                return Kind::Mark;
+                return StringKind::Mark;
             }
             "signature" | "thoughtSignature" | "thought_signature" | "encrypted_content" | "obfuscation" => {
-                return Kind::Mark;
+                return StringKind::Mark;
             }
             "data" if frame.of_type.clone().is_some_and(|at| &body[at] == "\"redacted_thinking\"") => {
-                return Kind::Mark;
+                return StringKind::Mark;
             }
-            "file_id" | "fileUri" | "file_uri" => return Kind::Unreadable,
-            "file_url" => return Kind::Text { is_elsewhere: true },
+            "file_id" | "fileUri" | "file_uri" => return StringKind::Unreadable,
+            "file_url" => return StringKind::Text { is_elsewhere: true },
             _ => {}
         }
     }
     if let Some(url) = raw.strip_prefix("\"data:") {
-        let Some((media_type, data)) = url.split_once(',') else { return Kind::Unreadable };
+        let Some((media_type, data)) = url.split_once(',') else { return StringKind::Unreadable };
         let start = raw.len() - data.len();
         return match media_type.strip_suffix(";base64") {
-            Some(media_type) if is_text(media_type) => Kind::Encoded(start..raw.len() - 1),
-            Some(_) => Kind::Unreadable,
-            None => Kind::Text { is_elsewhere: false },
+            Some(media_type) if is_text(media_type) => StringKind::Encoded(start..raw.len() - 1),
+            Some(_) => StringKind::Unreadable,
+            None => StringKind::Text { is_elsewhere: false },
         };
     }
     let is_source_of_text = frame.of_type.clone().is_some_and(|at| &body[at] == "\"text\"");
     if member == "data" && !is_source_of_text {
         match frame.media_type.clone().map(|at| label(body, at)) {
-            Some(media_type) if is_text(media_type) => return Kind::Encoded(inner),
-            Some(_) => return Kind::Unreadable,
+            Some(media_type) if is_text(media_type) => return StringKind::Encoded(inner),
+            Some(_) => return StringKind::Unreadable,
             None => {}
         }
     }
     let is_picture = matches!(member, "url" | "image_url") && frame.is_picture;
-    Kind::Text { is_elsewhere: is_picture || member == "image_url" }
+    StringKind::Text { is_elsewhere: is_picture || member == "image_url" }
 }
 
 fn is_text(media_type: &str) -> bool {
@@ -251,7 +253,7 @@ fn is_text(media_type: &str) -> bool {
     media_type.starts_with("text/") || ["json", "xml", "yaml", "csv", "javascript"].into_iter().any(is_json)
 }
 
-fn decoded(encoded: &str) -> Option<String> {
+fn decode_base64(encoded: &str) -> Option<String> {
     let unescaped = encoded.replace("\\/", "/");
     let bytes = STANDARD.decode(&unescaped).or_else(|_| STANDARD_NO_PAD.decode(&unescaped));
     String::from_utf8(bytes.or_else(|_| URL_SAFE.decode(&unescaped)).ok()?).ok()
@@ -277,15 +279,15 @@ fn label(body: &str, at: Range<usize>) -> &str {
 }
 
 fn unescaped_name(name: &str) -> Cow<'_, str> {
-    if name.contains('\\') { unescaped_owned(&["\"", name, "\""].concat()).into() } else { name.into() }
+    if name.contains('\\') { unescape_owned(&["\"", name, "\""].concat()).into() } else { name.into() }
 }
 
 /// Decodes a JSON string literal.
-fn unescaped(raw: &str) -> Cow<'_, str> {
-    if raw.contains('\\') { unescaped_owned(raw).into() } else { raw[1..raw.len() - 1].into() }
+fn unescape(raw: &str) -> Cow<'_, str> {
+    if raw.contains('\\') { unescape_owned(raw).into() } else { raw[1..raw.len() - 1].into() }
 }
 
-fn unescaped_owned(raw: &str) -> String {
+fn unescape_owned(raw: &str) -> String {
     serde_json::from_str(raw).unwrap_or_else(|_| raw.trim_matches('"').to_owned())
 }
 
@@ -297,7 +299,7 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Returns `text` with each byte range in `edits` replaced by its new text.
-pub fn replaced(text: &str, edits: &[(Range<usize>, String)]) -> String {
+pub fn apply_edits(text: &str, edits: &[(Range<usize>, String)]) -> String {
     let added: usize = edits.iter().map(|(_, text)| text.len()).sum();
     let mut out = String::with_capacity(text.len() + added);
     let mut from = 0;

@@ -6,13 +6,13 @@
 use std::borrow::Cow;
 
 /// The length of a Unicode escape such as `\ud83c`.
-const ESCAPE: usize = 6;
+const ESCAPE_LEN: usize = 6;
 
 /// A high surrogate that is buffered until its low surrogate arrives.
 #[derive(Debug, Default)]
-pub(crate) struct Halves(Option<String>);
+pub(crate) struct SurrogateJoiner(Option<String>);
 
-impl Halves {
+impl SurrogateJoiner {
     /// Returns the event data with any buffered high surrogate rejoined to its low surrogate. A high surrogate at the
     /// end of a string is removed and buffered for the next event.
     pub(crate) fn join<'a>(&mut self, data: &'a str) -> Cow<'a, str> {
@@ -22,14 +22,14 @@ impl Halves {
         }
         let mut text = Cow::Borrowed(data);
         if let Some((high, at)) =
-            waiting.and_then(|high| Some((high, first(&text, is_low, |text, at| text[..at].ends_with('"'))?)))
+            waiting.and_then(|high| Some((high, find_surrogate(&text, is_low, |text, at| text[..at].ends_with('"'))?)))
         {
             text.to_mut().insert_str(at, &high);
         }
-        let ends = |text: &str, at: usize| text[at + ESCAPE..].starts_with('"');
-        if let Some(at) = first(&text, is_high, ends) {
-            self.0 = Some(text[at..at + ESCAPE].to_owned());
-            text.to_mut().replace_range(at..at + ESCAPE, "");
+        let ends = |text: &str, at: usize| text[at + ESCAPE_LEN..].starts_with('"');
+        if let Some(at) = find_surrogate(&text, is_high, ends) {
+            self.0 = Some(text[at..at + ESCAPE_LEN].to_owned());
+            text.to_mut().replace_range(at..at + ESCAPE_LEN, "");
         }
         text
     }
@@ -44,13 +44,13 @@ fn is_low(half: &str) -> bool {
 }
 
 /// Returns the offset of the first surrogate escape whose value matches `is` and whose position matches `is_there`.
-fn first(text: &str, is: fn(&str) -> bool, is_there: impl Fn(&str, usize) -> bool) -> Option<usize> {
+fn find_surrogate(text: &str, is: fn(&str) -> bool, is_there: impl Fn(&str, usize) -> bool) -> Option<usize> {
     let mut escapes = text.match_indices("\\u").filter(|(at, _)| {
         // An escaped backslash does not start an escape sequence.
         text[..*at].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0
     });
     escapes.find_map(|(at, _)| {
-        let escape = text.get(at..at + ESCAPE)?;
+        let escape = text.get(at..at + ESCAPE_LEN)?;
         let is_half = matches!(escape.as_bytes()[2], b'd' | b'D') && is(&escape[3..]);
         (is_half && is_there(text, at)).then_some(at)
     })
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_surrogate_pair_split_across_events_is_rejoined() {
         let joined = |events: &[&str]| {
-            let mut halves = Halves::default();
+            let mut halves = SurrogateJoiner::default();
             events.iter().map(|event| halves.join(event).into_owned()).collect::<Vec<_>>()
         };
         assert_eq!(

@@ -13,7 +13,7 @@ mod usage;
 mod vendors;
 
 use super::*;
-use crate::chat::{Block, Caching, Changes};
+use crate::chat::{Block, PromptCaching, RequestChanges};
 use bytes::Bytes;
 use serde_json::{Value, json};
 
@@ -22,21 +22,21 @@ const WIRES: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Ge
 fn asked(wire: Wire, body: &Value) -> Result<(RequestOutline, Bytes), Error> {
     let body = Bytes::from(body.to_string());
     let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-    Ok((Wire::head(&Route { model, ..Route::of(wire) }, &body)?, body))
+    Ok((Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body)?, body))
 }
 
 /// Translates a request from one API format to another.
 fn translated(from: Wire, to: Wire, body: &Value) -> Result<Value, Error> {
     let (asked, body) = asked(from, body)?;
     let output_max = Some(asked.head.output_max.unwrap_or(1_024));
-    let changes = Changes {
+    let changes = RequestChanges {
         model: "up",
         output_max,
         output_field: "max_tokens",
-        profile: models::Profile::of(to, None, "up"),
-        caching: Caching::Off,
+        profile: models::Profile::lookup(to, None, "up"),
+        caching: PromptCaching::Off,
     };
-    let out = outgoing(&asked, &body, to, changes)?.body.joined();
+    let out = build_upstream_body(&asked, &body, to, changes)?.body.to_bytes();
     Ok(serde_json::from_slice(&out).unwrap())
 }
 
@@ -71,8 +71,8 @@ fn holds(got: &Value, expected: &Value, case: &str) {
     }
 }
 
-fn meta() -> Meta {
-    Meta {
+fn meta() -> ResponseMeta {
+    ResponseMeta {
         id: "1".into(),
         created_s: 1,
         model: "m".into(),

@@ -7,8 +7,8 @@ mod count_cache;
 
 pub(crate) use count_cache::{TextHash, hasher};
 
-use crate::json::{self, Written};
-use count_cache::{BYTES_MIN, Memo};
+use crate::json::{self, RawString};
+use count_cache::{BYTES_MIN, CountCache};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -25,14 +25,14 @@ pub const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum size of a slice passed to the tokenizer, in bytes. Slicing keeps the cost linear for a single very long
 /// word.
-const SLICE: usize = 16 << 10;
+const SLICE_BYTES_MAX: usize = 16 << 10;
 
 /// The cache salt bit that distinguishes an escaped JSON string from plain text with the same bytes.
-const ESCAPED: u8 = 1 << 7;
+const ESCAPED_SALT: u8 = 1 << 7;
 /// The cache salt bit that distinguishes request fragments from texts.
-const OF_REQUEST: u8 = 1 << 6;
+const FRAGMENT_SALT: u8 = 1 << 6;
 
-static MEMO: LazyLock<Memo> = LazyLock::new(Memo::new);
+static COUNT_CACHE: LazyLock<CountCache> = LazyLock::new(CountCache::new);
 
 /// The method used to count input tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ pub enum Tokenizer {
 
 impl Tokenizer {
     /// All tokenizers except `Auto`, which only selects one of the others.
-    pub const COUNTING: [Self; 4] = [Self::O200kBase, Self::Cl100kBase, Self::Bytes, Self::Estimate];
+    pub const CONCRETE: [Self; 4] = [Self::O200kBase, Self::Cl100kBase, Self::Bytes, Self::Estimate];
 
     /// Returns the name used in configuration and metrics.
     pub fn as_str(self) -> &'static str {
@@ -72,7 +72,7 @@ impl Tokenizer {
 
     /// Resolves `Auto` to the tokenizer for `model`. `is_openais` indicates that every upstream of the model uses
     /// OpenAI's API format.
-    pub fn of(self, model: &str, is_openais: bool) -> Self {
+    pub fn resolve(self, model: &str, is_openais: bool) -> Self {
         let older = ["gpt-4-", "gpt-3.5", "text-embedding-"];
         let is_older = model == "gpt-4" || older.iter().any(|start| model.starts_with(start));
         match self {
@@ -88,19 +88,19 @@ impl Tokenizer {
     /// Counts the tokens of one text.
     pub fn count(self, text: &str) -> u64 {
         let mut room = usize::MAX;
-        self.count_within(Written::Plain(text), &mut room).unwrap_or_default()
+        self.count_within(RawString::Plain(text), &mut room).unwrap_or_default()
     }
 
     /// Counts the tokens of a text that is cached or fits within `room` bytes, and returns `None` otherwise. The length
     /// of an uncached text is subtracted from `room`.
-    fn count_within(self, written: Written<'_>, room: &mut usize) -> Option<u64> {
+    fn count_within(self, written: RawString<'_>, room: &mut usize) -> Option<u64> {
         let read = || match written {
-            Written::Plain(text) => Cow::Borrowed(text),
-            Written::Escaped(text) => json::unescaped(text),
+            RawString::Plain(text) => Cow::Borrowed(text),
+            RawString::Escaped(text) => json::unescape(text),
         };
         let (salt, vocabulary) = match self {
             Self::Bytes => return Some(read().len() as u64),
-            Self::Estimate => return Self::O200kBase.count_within(written, room).map(estimated),
+            Self::Estimate => return Self::O200kBase.count_within(written, room).map(upper_estimate),
             Self::Auto | Self::O200kBase => (0, Vocabulary::O200kBase),
             Self::Cl100kBase => (1, Vocabulary::Cl100kBase),
         };
@@ -111,9 +111,11 @@ impl Tokenizer {
         };
         // Long texts are cached by their raw form, so a repeated text does not even have to be decoded.
         match written {
-            Written::Plain(text) if text.len() >= BYTES_MIN => MEMO.count(salt, TextHash::of(text.as_bytes()), count),
-            Written::Escaped(text) if text.len() >= BYTES_MIN => {
-                MEMO.count(salt | ESCAPED, TextHash::of(text.as_bytes()), count)
+            RawString::Plain(text) if text.len() >= BYTES_MIN => {
+                COUNT_CACHE.count(salt, TextHash::new(text.as_bytes()), count)
+            }
+            RawString::Escaped(text) if text.len() >= BYTES_MIN => {
+                COUNT_CACHE.count(salt | ESCAPED_SALT, TextHash::new(text.as_bytes()), count)
             }
             _ => count(),
         }
@@ -122,10 +124,10 @@ impl Tokenizer {
 
 impl Tokenizer {
     /// Decodes token IDs to text. Returns `None` if the model's vocabulary is unknown.
-    pub fn text(self, tokens: &[u32]) -> Option<String> {
+    pub fn decode(self, tokens: &[u32]) -> Option<String> {
         match self {
-            Self::O200kBase => Some(Vocabulary::O200kBase.text(tokens)),
-            Self::Cl100kBase => Some(Vocabulary::Cl100kBase.text(tokens)),
+            Self::O200kBase => Some(Vocabulary::O200kBase.decode(tokens)),
+            Self::Cl100kBase => Some(Vocabulary::Cl100kBase.decode(tokens)),
             Self::Auto | Self::Bytes | Self::Estimate => None,
         }
     }
@@ -135,7 +137,7 @@ impl Tokenizer {
 ///
 /// The factor is based on the providers' own comparisons but has not been checked against them. The
 /// `tokligence_prompt_count_ratio` metric shows how accurate it is.
-fn estimated(tokens: u64) -> u64 {
+fn upper_estimate(tokens: u64) -> u64 {
     tokens.saturating_mul(3).div_ceil(2)
 }
 
@@ -149,7 +151,7 @@ fn slices(mut rest: &str) -> impl Iterator<Item = &str> {
         if rest.is_empty() {
             return None;
         }
-        let (slice, left) = rest.split_at(rest.floor_char_boundary(SLICE));
+        let (slice, left) = rest.split_at(rest.floor_char_boundary(SLICE_BYTES_MAX));
         rest = left;
         Some(slice)
     })
@@ -157,7 +159,7 @@ fn slices(mut rest: &str) -> impl Iterator<Item = &str> {
 
 /// An element of a request or response that costs tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Piece<'a> {
+pub enum TokenSource<'a> {
     /// The start of a message.
     Message,
     /// Input or output text.
@@ -182,7 +184,7 @@ pub struct Meter {
 
 /// A checkpoint of a [`Meter`].
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct MeterCheckpoint {
     counted: u64,
     gathered: usize,
 }
@@ -194,12 +196,12 @@ impl Meter {
     }
 
     /// Limits the meter to counting at most `bytes` bytes of uncached text.
-    pub(crate) fn with_room(self, bytes: usize) -> Self {
+    pub(crate) fn with_byte_limit(self, bytes: usize) -> Self {
         Self { room: Some(bytes), ..self }
     }
 
     /// Returns whether all text was counted without exceeding the limit.
-    pub(crate) fn had_room(&self) -> bool {
+    pub(crate) fn is_within_limit(&self) -> bool {
         self.room.is_some()
     }
 
@@ -209,32 +211,32 @@ impl Meter {
     }
 
     /// Counts a piece immediately.
-    pub fn add(&mut self, piece: Piece<'_>) {
+    pub fn add(&mut self, piece: TokenSource<'_>) {
         self.counted = self.counted.saturating_add(match piece {
-            Piece::Message => PER_MESSAGE,
-            Piece::Text(text) => self.count(Written::Plain(text)),
-            Piece::Escaped(text) => self.count(Written::Escaped(text)),
-            Piece::Image if self.tokenizer == Tokenizer::Estimate => estimated(PER_IMAGE),
-            Piece::Image => PER_IMAGE,
-            Piece::Opaque(bytes) => bytes as u64 / 4 + 1,
+            TokenSource::Message => PER_MESSAGE,
+            TokenSource::Text(text) => self.count(RawString::Plain(text)),
+            TokenSource::Escaped(text) => self.count(RawString::Escaped(text)),
+            TokenSource::Image if self.tokenizer == Tokenizer::Estimate => upper_estimate(PER_IMAGE),
+            TokenSource::Image => PER_IMAGE,
+            TokenSource::Opaque(bytes) => bytes as u64 / 4 + 1,
         });
     }
 
     /// Adds the cached token count of a request fragment without reading the fragment. On a cache miss, calls `count`
     /// to add its pieces.
-    pub(crate) fn add_known(&mut self, part: TextHash, count: impl FnOnce(&mut Self)) {
-        if !self.had_room() {
+    pub(crate) fn add_cached(&mut self, part: TextHash, count: impl FnOnce(&mut Self)) {
+        if !self.is_within_limit() {
             return;
         }
         let before = self.counted;
-        let tokens = MEMO.count(OF_REQUEST | self.tokenizer as u8, part, || {
+        let tokens = COUNT_CACHE.count(FRAGMENT_SALT | self.tokenizer as u8, part, || {
             count(self);
-            self.had_room().then(|| self.counted - before)
+            self.is_within_limit().then(|| self.counted - before)
         });
         self.counted = before.saturating_add(tokens.unwrap_or_default());
     }
 
-    fn count(&mut self, text: Written<'_>) -> u64 {
+    fn count(&mut self, text: RawString<'_>) -> u64 {
         let Some(room) = &mut self.room else { return 0 };
         let counted = self.tokenizer.count_within(text, room);
         if counted.is_none() {
@@ -245,32 +247,32 @@ impl Meter {
 
     /// Adds a piece that may be a partial word. Text is buffered and counted only when the total is needed or the
     /// buffer is full.
-    pub fn gather(&mut self, piece: Piece<'_>) {
+    pub fn add_buffered(&mut self, piece: TokenSource<'_>) {
         match piece {
-            Piece::Text(text) if self.text.len() + text.len() <= SLICE => self.text.push_str(text),
-            Piece::Text(text) => {
+            TokenSource::Text(text) if self.text.len() + text.len() <= SLICE_BYTES_MAX => self.text.push_str(text),
+            TokenSource::Text(text) => {
                 self.flush();
-                self.add(Piece::Text(text));
+                self.add(TokenSource::Text(text));
             }
-            Piece::Escaped(text) => self.gather(Piece::Text(&json::unescaped(text))),
+            TokenSource::Escaped(text) => self.add_buffered(TokenSource::Text(&json::unescape(text))),
             other => self.add(other),
         }
     }
 
     /// Creates a checkpoint before up to `bytes` bytes of text are buffered. Returns `None` if that is too much text to
     /// roll back.
-    pub(crate) fn mark(&mut self, bytes: usize) -> Option<Mark> {
-        if bytes > SLICE {
+    pub(crate) fn checkpoint(&mut self, bytes: usize) -> Option<MeterCheckpoint> {
+        if bytes > SLICE_BYTES_MAX {
             return None;
         }
-        if self.text.len() + bytes > SLICE {
+        if self.text.len() + bytes > SLICE_BYTES_MAX {
             self.flush();
         }
-        Some(Mark { counted: self.counted, gathered: self.text.len() })
+        Some(MeterCheckpoint { counted: self.counted, gathered: self.text.len() })
     }
 
     /// Rolls back everything that was added since `mark`.
-    pub(crate) fn go_back(&mut self, mark: &Mark) {
+    pub(crate) fn roll_back(&mut self, mark: &MeterCheckpoint) {
         self.counted = mark.counted;
         self.text.truncate(mark.gathered);
     }
@@ -310,7 +312,7 @@ mod tests {
     fn an_accumulated_count_does_not_depend_on_chunking() {
         let mut meter = Meter::new(Tokenizer::O200kBase);
         for part in ["hel", "lo wo", "rld"] {
-            meter.gather(Piece::Text(part));
+            meter.add_buffered(TokenSource::Text(part));
         }
         assert_eq!(meter.tokens(), 2);
     }

@@ -191,7 +191,7 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
 
 impl Family {
     /// Returns the family of a model whose name is unique to one provider.
-    pub fn of_model(name: &str) -> Option<Self> {
+    pub fn from_model(name: &str) -> Option<Self> {
         let begins = |begin: &str| match begin.strip_suffix('#') {
             Some(begin) => name.strip_prefix(begin).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit())),
             None => name.starts_with(begin),
@@ -207,14 +207,14 @@ impl Family {
 
 impl Vendor {
     /// Returns whether a client header should be forwarded to this provider.
-    pub fn knows_header(&self, name: &str) -> bool {
+    pub fn accepts_header(&self, name: &str) -> bool {
         let is_among = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
         is_among(self.client_headers) && !is_among(self.held_back)
     }
 
     /// Returns the format in which this provider accepts a request received as `wire`, or `None` if it has no
     /// equivalent endpoint.
-    pub fn takes(&self, wire: Wire) -> Option<Wire> {
+    pub fn upstream_wire(&self, wire: Wire) -> Option<Wire> {
         let (answers, embeddings) = self.wires;
         match wire.is_embedding() {
             false => Some(answers),
@@ -243,9 +243,12 @@ mod tests {
     #[test]
     fn embeddings_keep_their_format_where_the_provider_supports_it() {
         let [openai, anthropic, gemini] = Family::ALL.map(Family::vendor);
-        assert_eq!(gemini.takes(Wire::GeminiEmbed), Some(Wire::GeminiEmbed));
-        assert_eq!(gemini.takes(Wire::Embeddings), Some(Wire::GeminiEmbedBatch));
-        assert_eq!(openai.takes(Wire::GeminiEmbed), Some(Wire::Embeddings));
-        assert_eq!((anthropic.takes(Wire::Embeddings), anthropic.takes(Wire::Gemini)), (None, Some(Wire::Anthropic)));
+        assert_eq!(gemini.upstream_wire(Wire::GeminiEmbed), Some(Wire::GeminiEmbed));
+        assert_eq!(gemini.upstream_wire(Wire::Embeddings), Some(Wire::GeminiEmbedBatch));
+        assert_eq!(openai.upstream_wire(Wire::GeminiEmbed), Some(Wire::Embeddings));
+        assert_eq!(
+            (anthropic.upstream_wire(Wire::Embeddings), anthropic.upstream_wire(Wire::Gemini)),
+            (None, Some(Wire::Anthropic))
+        );
     }
 }

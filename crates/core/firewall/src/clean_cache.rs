@@ -39,7 +39,7 @@ impl CleanTexts {
     }
 
     /// Returns whether the text with this hash is known to have no matches.
-    pub(crate) fn has(&self, hash: u64) -> bool {
+    pub(crate) fn contains(&self, hash: u64) -> bool {
         self.slot(hash).load(Ordering::Relaxed) == hash
     }
 

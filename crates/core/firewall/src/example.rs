@@ -8,31 +8,31 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 /// The maximum numbers of characters that are shown before a value, of the value itself and after the value.
-const SHOWN: [usize; 3] = [28, 40, 12];
+const SHOWN_CHARS_MAX: [usize; 3] = [28, 40, 12];
 
 static WORDS: LazyLock<BTreeSet<&str>> =
     LazyLock::new(|| include_str!("example_words.txt").split_whitespace().collect());
 
 /// Returns a masked example of a match, e.g. `part no. [###-###-####] xx xxxxx`. `member` is the name of the JSON
 /// member that contains `text`.
-pub fn masked(text: &str, at: Range<usize>, member: &str) -> String {
+pub fn mask_match(text: &str, at: Range<usize>, member: &str) -> String {
     let line = |letter: &char| *letter != '\n';
-    let before: Vec<char> = text[..at.start].chars().rev().take(SHOWN[0]).take_while(line).collect();
+    let before: Vec<char> = text[..at.start].chars().rev().take(SHOWN_CHARS_MAX[0]).take_while(line).collect();
     let before: String = before.into_iter().rev().collect();
-    let behind: String = text[at.end..].chars().take(SHOWN[2]).take_while(line).collect();
-    let value: String = text[at.clone()].chars().take(SHOWN[1]).collect();
+    let behind: String = text[at.end..].chars().take(SHOWN_CHARS_MAX[2]).take_while(line).collect();
+    let value: String = text[at.clone()].chars().take(SHOWN_CHARS_MAX[1]).collect();
     let cut = if value.len() < at.len() { "…" } else { "" };
     // The domain is the most informative part of an email address.
     let value = match value.rsplit_once('@') {
-        Some((who, host)) => format!("{}@{}", shape(who), known_words(host)),
-        None => shape(&value),
+        Some((who, host)) => format!("{}@{}", mask_chars(who), mask_unknown_words(host)),
+        None => mask_chars(&value),
     };
     let is_alone = at.len() == text.len() && !["", "content", "text", "input"].contains(&member);
-    let before = if is_alone { member.chars().take(SHOWN[0]).chain(": ".chars()).collect() } else { before };
-    format!("{}[{value}{cut}]{}", known_words(&before).trim_start(), known_words(&behind).trim_end())
+    let before = if is_alone { member.chars().take(SHOWN_CHARS_MAX[0]).chain(": ".chars()).collect() } else { before };
+    format!("{}[{value}{cut}]{}", mask_unknown_words(&before).trim_start(), mask_unknown_words(&behind).trim_end())
 }
 
-fn shape(text: &str) -> String {
+fn mask_chars(text: &str) -> String {
     let sign = |letter: char| match letter {
         _ if letter.is_numeric() => '#',
         _ if letter.is_uppercase() => 'X',
@@ -44,7 +44,7 @@ fn shape(text: &str) -> String {
 }
 
 /// Masks `text` except for the listed words, which are also recognized inside identifiers such as `orderId`.
-fn known_words(text: &str) -> String {
+fn mask_unknown_words(text: &str) -> String {
     let mut shown = String::new();
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
@@ -55,7 +55,7 @@ fn known_words(text: &str) -> String {
         };
         let word;
         (word, rest) = rest.split_at(rest.char_indices().skip(1).find(ends).map_or(rest.len(), |(at, _)| at));
-        shown += &if WORDS.contains(&*word.to_lowercase()) { word.to_owned() } else { shape(word) };
+        shown += &if WORDS.contains(&*word.to_lowercase()) { word.to_owned() } else { mask_chars(word) };
     }
     shown
 }
@@ -75,8 +75,8 @@ mod tests {
             ("山田 key", "key", "", "xx [xxx]"),
         ] {
             let at = text.find(value).unwrap();
-            assert_eq!(masked(text, at..at + value.len(), member), expected);
+            assert_eq!(mask_match(text, at..at + value.len(), member), expected);
         }
-        assert_eq!(masked(&"k".repeat(99), 0..99, ""), format!("[{}…]", "x".repeat(40)));
+        assert_eq!(mask_match(&"k".repeat(99), 0..99, ""), format!("[{}…]", "x".repeat(40)));
     }
 }

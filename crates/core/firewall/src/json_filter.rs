@@ -3,8 +3,8 @@
 //! The arguments are JSON that arrives in chunks, which can be split at any position. Each string is scanned in its
 //! unescaped form. Everything that is not replaced is forwarded byte for byte.
 
-use crate::placeholder::StandIns;
-use crate::response_filter::{AnswerText, Goes, Step};
+use crate::placeholder::Placeholders;
+use crate::response_filter::{FilterEvent, ResponseFilter, TextDestination};
 use crate::rules::Mode;
 use crate::scan::{Modes, Scanner};
 use std::collections::VecDeque;
@@ -17,15 +17,15 @@ const NAME_MAX: usize = 64;
 
 /// A streaming filter for a JSON document.
 #[derive(Debug)]
-pub struct JsonText {
+pub struct JsonFilter {
     scanner: Arc<Scanner>,
     modes: Modes,
-    goes: Goes,
+    goes: TextDestination,
     /// The filter for the current string.
-    text: AnswerText,
+    text: ResponseFilter,
     state: State,
     /// The original encoding of the part of the current string that has not been forwarded yet.
-    written: Written,
+    written: RawSegments,
     /// The most recent string, which might be a member name.
     last: String,
     member: String,
@@ -43,9 +43,9 @@ enum State {
 /// The parts of a string, each with its decoded length and original encoding. The two lengths are equal only for parts
 /// without escapes.
 #[derive(Debug, Default)]
-struct Written(VecDeque<(usize, String)>);
+struct RawSegments(VecDeque<(usize, String)>);
 
-impl Written {
+impl RawSegments {
     fn push(&mut self, text: &str, raw: &str) {
         match self.0.back_mut() {
             Some((length, last)) if text == raw && *length == last.len() => {
@@ -76,24 +76,24 @@ impl Written {
     }
 }
 
-impl JsonText {
+impl JsonFilter {
     /// Creates a filter for a new JSON document.
-    pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: Goes) -> Self {
-        let text = AnswerText::new(scanner.clone(), modes.clone(), goes);
+    pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: TextDestination) -> Self {
+        let text = ResponseFilter::new(scanner.clone(), modes.clone(), goes);
         Self {
             scanner,
             modes,
             goes,
             text,
             state: State::Between,
-            written: Written::default(),
+            written: RawSegments::default(),
             last: String::new(),
             member: String::new(),
         }
     }
 
     /// Processes the next chunk of JSON, and passes the resulting events to `out`.
-    pub fn push(&mut self, values: &StandIns, piece: &str, out: &mut dyn FnMut(Step<'_>)) {
+    pub fn push(&mut self, values: &Placeholders, piece: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let mut rest = piece;
         while let Some(letter) = rest.chars().next() {
             let length = letter.len_utf8();
@@ -102,14 +102,14 @@ impl JsonText {
                     '"' => {
                         self.state = State::Text;
                         self.last.clear();
-                        out(Step::Same("\""));
+                        out(FilterEvent::Same("\""));
                     }
                     '-' | '0'..='9' => self.state = State::Number(letter.to_string()),
                     _ => {
                         if letter == ':' {
                             self.member = std::mem::take(&mut self.last);
                         }
-                        out(Step::Same(&rest[..length]));
+                        out(FilterEvent::Same(&rest[..length]));
                     }
                 },
                 State::Number(digits) => match letter {
@@ -122,23 +122,23 @@ impl JsonText {
                 State::Text => {
                     let until = rest.find(['"', '\\']).unwrap_or(rest.len());
                     if until > 0 {
-                        self.take(values, &rest[..until], &rest[..until], out);
+                        self.push_text(values, &rest[..until], &rest[..until], out);
                         rest = &rest[until..];
                         continue;
                     }
                     if letter == '"' {
                         self.end_text(values, out);
-                        out(Step::Same("\""));
+                        out(FilterEvent::Same("\""));
                     } else {
                         self.state = State::Escape("\\".to_owned());
                     }
                 }
                 State::Escape(raw) => {
                     raw.push(letter);
-                    if let Some(text) = unescaped(raw) {
+                    if let Some(text) = unescape(raw) {
                         let raw = std::mem::take(raw);
                         self.state = State::Text;
-                        self.take(values, &text, &raw, out);
+                        self.push_text(values, &text, &raw, out);
                     }
                 }
             }
@@ -147,7 +147,7 @@ impl JsonText {
     }
 
     /// Processes the end of the JSON, and flushes all buffered output.
-    pub fn finish(&mut self, values: &StandIns, out: &mut dyn FnMut(Step<'_>)) {
+    pub fn finish(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
         match std::mem::replace(&mut self.state, State::Between) {
             State::Between => {}
             number @ State::Number(_) => {
@@ -157,12 +157,12 @@ impl JsonText {
             State::Text => self.end_text(values, out),
             State::Escape(raw) => {
                 self.end_text(values, out);
-                out(Step::Same(&raw));
+                out(FilterEvent::Same(&raw));
             }
         }
     }
 
-    fn take(&mut self, values: &StandIns, text: &str, raw: &str, out: &mut dyn FnMut(Step<'_>)) {
+    fn push_text(&mut self, values: &Placeholders, text: &str, raw: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
         if self.last.len() < NAME_MAX {
             self.last.push_str(&text[..text.floor_char_boundary(NAME_MAX)]);
         }
@@ -171,54 +171,54 @@ impl JsonText {
         self.text.push(values, text, &self.member, &mut |step| write(step, written, out));
     }
 
-    fn end_text(&mut self, values: &StandIns, out: &mut dyn FnMut(Step<'_>)) {
+    fn end_text(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let written = &mut self.written;
         self.text.finish(values, &self.member, &mut |step| write(step, written, out));
         self.state = State::Between;
     }
 
-    fn end_number(&mut self, values: &StandIns, out: &mut dyn FnMut(Step<'_>)) {
+    fn end_number(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let State::Number(digits) = std::mem::replace(&mut self.state, State::Between) else { return };
         let is_whole = digits.bytes().all(|byte| byte.is_ascii_digit());
         if !is_whole || digits.len() < DIGITS_MIN {
-            return out(Step::Same(&digits));
+            return out(FilterEvent::Same(&digits));
         }
         let mut acting = None;
         for found in self.scanner.find(&self.modes, &digits, &self.member) {
-            out(Step::Found(found.rule));
+            out(FilterEvent::Found(found.rule));
             let mode = self.modes[usize::from(found.rule)];
-            if mode.acts() && acting.is_none_or(|(known, _)| mode > known) {
+            if mode.is_enforcing() && acting.is_none_or(|(known, _)| mode > known) {
                 acting = Some((mode, found.rule));
             }
         }
         match acting {
-            None => out(Step::Same(&digits)),
-            Some((Mode::Enforce, rule)) => out(Step::Blocked(rule)),
-            Some(_) if self.goes != Goes::ToClient => out(Step::Same(&digits)),
+            None => out(FilterEvent::Same(&digits)),
+            Some((Mode::Enforce, rule)) => out(FilterEvent::Blocked(rule)),
+            Some(_) if self.goes != TextDestination::ToClient => out(FilterEvent::Same(&digits)),
             Some((_, rule)) => {
-                let text = values.in_answer(self.scanner.name(rule), &digits);
+                let text = values.response_replacement(self.scanner.name(rule), &digits);
                 let quoted = if text == digits { text } else { format!("\"{text}\"") };
-                out(Step::Other { was: &digits, text: &quoted });
+                out(FilterEvent::Other { was: &digits, text: &quoted });
             }
         }
     }
 }
 
-fn write(step: Step<'_>, written: &mut Written, out: &mut dyn FnMut(Step<'_>)) {
+fn write(step: FilterEvent<'_>, written: &mut RawSegments, out: &mut dyn FnMut(FilterEvent<'_>)) {
     match step {
-        Step::Same(text) => out(Step::Same(&written.take(text.len()))),
-        Step::Other { was, text } => {
+        FilterEvent::Same(text) => out(FilterEvent::Same(&written.take(text.len()))),
+        FilterEvent::Other { was, text } => {
             let raw = written.take(was.len());
             let quoted = serde_json::to_string(text).unwrap_or_default();
-            out(Step::Other { was: &raw, text: &quoted[1..quoted.len() - 1] });
+            out(FilterEvent::Other { was: &raw, text: &quoted[1..quoted.len() - 1] });
         }
-        Step::Found(_) | Step::Blocked(_) => out(step),
+        FilterEvent::Found(_) | FilterEvent::Blocked(_) => out(step),
     }
 }
 
 /// Decodes an escape, or returns `None` if it is incomplete. A high surrogate is incomplete until the low surrogate
 /// arrives.
-fn unescaped(raw: &str) -> Option<String> {
+fn unescape(raw: &str) -> Option<String> {
     let digits = raw.strip_prefix("\\u");
     let is_whole = match digits {
         None => true,
@@ -237,23 +237,23 @@ fn unescaped(raw: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::builtin::Class;
-    use crate::rules::{Finds, For, Rule, RuleSet, Whose};
-    use crate::scan::Way;
+    use crate::builtin::DataClass;
+    use crate::rules::{Detector, Rule, RuleScope, RuleSet, RuleSubject};
+    use crate::scan::Direction;
 
     #[test]
     fn texts_are_scanned_unescaped_at_any_split() {
-        let rule = |finds| Rule { finds, modes: [(For::Cluster, Mode::Redact)].into(), ..Rule::default() };
+        let rule = |finds| Rule { finds, modes: [(RuleScope::Cluster, Mode::Redact)].into(), ..Rule::default() };
         let digits = Rule {
             near: vec!["pin".to_owned()],
-            ..rule(Finds::Pattern { pattern: r"\b[0-9]{8}\b".to_owned(), longest: 8 })
+            ..rule(Detector::Pattern { pattern: r"\b[0-9]{8}\b".to_owned(), longest: 8 })
         };
-        let rules = [("email".to_owned(), rule(Finds::BuiltIn)), ("pin".to_owned(), digits)].into();
+        let rules = [("email".to_owned(), rule(Detector::BuiltIn)), ("pin".to_owned(), digits)].into();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(Whose::default(), Way::Answer);
-        let mut values = StandIns::new([1; 32]);
-        let own = values.put("words", Class::Personal, "a \\\"b\"").to_owned();
-        let [mail, pin] = [("email", "x@y.de"), ("pin", "12345678")].map(|(rule, text)| values.text(rule, text, 6));
+        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
+        let mut values = Placeholders::new([1; 32]);
+        let own = values.redact("words", DataClass::Personal, "a \\\"b\"").to_owned();
+        let [mail, pin] = [("email", "x@y.de"), ("pin", "12345678")].map(|(rule, text)| values.compute(rule, text, 6));
         let text = format!(
             r#"{{"to\/":"x\u0040y.de","pin":12345678,"n":[12345678,1.5],"own":"{own}","\u003c":"é\ud83d\ude00\/ ok\n","pin":"12345678"}}"#
         );
@@ -263,14 +263,14 @@ mod tests {
         // A tool receives the model's text unredacted, because a placeholder in a file could never be resolved.
         let of_tool = text.replace(&own, r#"a \\\"b\""#);
         let cuts = (0..=text.len()).filter(|&cut| text.is_char_boundary(cut));
-        let cases = [(Goes::ToClient, of_client), (Goes::ToTool { is_trusted: false }, of_tool)];
+        let cases = [(TextDestination::ToClient, of_client), (TextDestination::ToTool { is_trusted: false }, of_tool)];
         for (cut, (goes, expected)) in cuts.flat_map(|cut| cases.iter().map(move |case| (cut, case))) {
-            let mut json = JsonText::new(scanner.clone(), modes.clone(), *goes);
+            let mut json = JsonFilter::new(scanner.clone(), modes.clone(), *goes);
             let mut out = String::new();
-            let mut write = |step: Step<'_>| match step {
-                Step::Same(text) | Step::Other { text, .. } => out.push_str(text),
-                Step::Blocked(_) => out.push_str("[end]"),
-                Step::Found(_) => {}
+            let mut write = |step: FilterEvent<'_>| match step {
+                FilterEvent::Same(text) | FilterEvent::Other { text, .. } => out.push_str(text),
+                FilterEvent::Blocked(_) => out.push_str("[end]"),
+                FilterEvent::Found(_) => {}
             };
             json.push(&values, &text[..cut], &mut write);
             json.push(&values, &text[cut..], &mut write);
@@ -282,17 +282,17 @@ mod tests {
     #[test]
     fn truncated_json_is_forwarded_unchanged() {
         let scanner = Arc::new(Scanner::new(&RuleSet::default()).unwrap());
-        let modes = scanner.modes(Whose::default(), Way::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
         for text in [r#"{"a":"b\"#, r#"{"a":"b\u00"#, r#"{"a":12345678"#, "\"", r#""\ud83d\n x"#, "plain é"] {
-            let mut json = JsonText::new(scanner.clone(), modes.clone(), Goes::ToClient);
+            let mut json = JsonFilter::new(scanner.clone(), modes.clone(), TextDestination::ToClient);
             let mut out = String::new();
-            let mut write = |step: Step<'_>| {
-                if let Step::Same(text) = step {
+            let mut write = |step: FilterEvent<'_>| {
+                if let FilterEvent::Same(text) = step {
                     out.push_str(text);
                 }
             };
-            json.push(&StandIns::default(), text, &mut write);
-            json.finish(&StandIns::default(), &mut write);
+            json.push(&Placeholders::default(), text, &mut write);
+            json.finish(&Placeholders::default(), &mut write);
             assert_eq!(out, text);
         }
     }

@@ -23,13 +23,13 @@ const PATTERN_BYTES_MAX: usize = 8 << 20;
 /// The possible starts of a match: its first byte and its first two byte pairs. Pairs use only the lower five bits of
 /// each byte, so they are case-insensitive.
 #[derive(Clone, Debug)]
-pub(crate) struct Begin {
+pub(crate) struct MatchStarts {
     pub(crate) first: [bool; 256],
     /// For each pair, a mask of the possible second bytes, indexed by the first byte.
     pub(crate) pairs: [[u32; 32]; 2],
 }
 
-impl Begin {
+impl MatchStarts {
     fn new<S: Copy + Eq + Hash>(start: S, next: impl Fn(S, u8) -> S, is_dead: impl Fn(S) -> bool) -> Self {
         let first = std::array::from_fn(|byte| !is_dead(next(start, u8::try_from(byte).unwrap_or_default())));
         let mut begin = Self { first, pairs: [[0; 32]; 2] };
@@ -70,15 +70,15 @@ pub(crate) struct Pattern {
     /// Whether a match must start at a word boundary, and whether it must end at a word boundary.
     pub(crate) bounds: [bool; 2],
     /// The character classes that every match contains.
-    pub(crate) needs: Signs,
+    pub(crate) needs: CharClasses,
 }
 
 /// A bit set of character classes that most texts lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Signs(u8);
+pub(crate) struct CharClasses(u8);
 
-/// The byte predicate for each bit of [`Signs`].
-const KINDS: [fn(u8) -> bool; 5] = [
+/// The byte predicate for each bit of [`CharClasses`].
+const CLASS_PREDICATES: [fn(u8) -> bool; 5] = [
     // `%` covers the `%40` in URLs.
     |byte| matches!(byte, b'@' | b'%'),
     // 0xef is the first byte of a full-width digit. The predicates for dashes and spaces also accept the first bytes of
@@ -89,23 +89,23 @@ const KINDS: [fn(u8) -> bool; 5] = [
     |byte| matches!(byte, b' ' | b'\t' | 0xc2 | 0xe2 | 0xe3),
 ];
 
-impl Signs {
+impl CharClasses {
     /// The set of all classes.
     pub(crate) const ALL: Self = Self(u8::MAX);
 
     /// Returns the classes that occur in `text`.
-    pub(crate) fn of(text: &[u8]) -> Self {
+    pub(crate) fn from_text(text: &[u8]) -> Self {
         static BITS: LazyLock<[u8; 256]> = LazyLock::new(|| {
             std::array::from_fn(|byte| {
                 let byte = u8::try_from(byte).unwrap_or_default();
-                (0..).zip(KINDS).map(|(bit, is_it)| u8::from(is_it(byte)) << bit).sum()
+                (0..).zip(CLASS_PREDICATES).map(|(bit, is_it)| u8::from(is_it(byte)) << bit).sum()
             })
         });
         let bits = &*BITS;
         Self(text.iter().fold(0, |signs, &byte| signs | bits[usize::from(byte)]))
     }
 
-    pub(crate) fn has(self, needs: Self) -> bool {
+    pub(crate) fn contains(self, needs: Self) -> bool {
         self.0 & needs.0 == needs.0
     }
 }
@@ -118,7 +118,7 @@ enum Kind {
 
 /// The status of matching at one position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum MatchStatus {
     /// All matches have been reported.
     Done,
     /// The text ended before all matches could be determined.
@@ -131,28 +131,32 @@ impl Pattern {
     pub(crate) fn built_in(pattern: &str, longest: usize, is_spelled: bool) -> Result<Self, String> {
         let hir = parse(pattern)?;
         match is_spelled {
-            true => Self::of(&unicode_variants::in_all(&hir), longest * unicode_variants::BYTES, [true; 2]),
-            false => Self::of(&hir, longest, [true; 2]),
+            true => Self::from_hir(
+                &unicode_variants::expand_pattern(&hir),
+                longest * unicode_variants::VARIANT_BYTES_MAX,
+                [true; 2],
+            ),
+            false => Self::from_hir(&hir, longest, [true; 2]),
         }
     }
 
     /// Compiles a regular expression that an operator has written.
-    pub(crate) fn expression(pattern: &str, longest: usize) -> Result<Self, String> {
+    pub(crate) fn from_regex(pattern: &str, longest: usize) -> Result<Self, String> {
         let hir = parse(pattern)?;
         if hir.properties().minimum_len().is_none_or(|least| least == 0) {
             return Err("the pattern matches the empty string; it must require at least one character".to_owned());
         }
-        let (hir, bounds) = without_bounds(hir);
+        let (hir, bounds) = strip_word_boundaries(hir);
         if !hir.properties().look_set().is_empty() {
             return Err("the pattern cannot use `^` or `$`, and can use `\\b` only at its start or end, because \
                 streamed text is scanned in chunks"
                 .to_owned());
         }
         let longest = hir.properties().maximum_len().map_or(longest, |most| most.min(longest));
-        Self::of(&hir, longest, bounds)
+        Self::from_hir(&hir, longest, bounds)
     }
 
-    fn of(hir: &Hir, longest: usize, bounds: [bool; 2]) -> Result<Self, String> {
+    fn from_hir(hir: &Hir, longest: usize, bounds: [bool; 2]) -> Result<Self, String> {
         let too_large = || "the pattern is too large; use smaller repetition counts".to_owned();
         let compiler = regex_automata::nfa::thompson::Config::new().nfa_size_limit(Some(PATTERN_BYTES_MAX));
         let nfa = regex_automata::nfa::thompson::Compiler::new().configure(compiler).build_from_hir(hir);
@@ -166,24 +170,27 @@ impl Pattern {
         let start = automaton.start_state(&start::Config::new().anchored(Anchored::Yes));
         let start = start.map_err(|error| error.to_string())?;
         let is_needed = |&(_, is_it): &(u32, fn(u8) -> bool)| !matches_without(&automaton, start, is_it);
-        let needs = Signs((0..).zip(KINDS).filter(is_needed).map(|(bit, _)| 1 << bit).sum());
+        let needs = CharClasses((0..).zip(CLASS_PREDICATES).filter(is_needed).map(|(bit, _)| 1 << bit).sum());
         Ok(Self { kind: Kind::Expression { automaton: Box::new(automaton), start }, longest, bounds, needs })
     }
 
     /// Compiles a case-insensitive list of words.
-    pub(crate) fn words<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
-        let mut all: Vec<String> =
-            words.into_iter().flat_map(|word| spellings(word.trim())).flat_map(|word| wrapped(&word)).collect();
+    pub(crate) fn from_words<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+        let mut all: Vec<String> = words
+            .into_iter()
+            .flat_map(|word| case_variants(word.trim()))
+            .flat_map(|word| whitespace_variants(&word))
+            .collect();
         all.sort();
         all.dedup();
         let longest = all.iter().map(String::len).max().unwrap_or(0);
         let tree = WordTree::builder().ascii_case_insensitive(true).prefilter(false).build(&all);
         let tree = tree.map_err(|_| "the word list is too long".to_owned())?;
-        Ok(Self { kind: Kind::Words(Box::new(tree)), longest, bounds: [true; 2], needs: Signs(0) })
+        Ok(Self { kind: Kind::Words(Box::new(tree)), longest, bounds: [true; 2], needs: CharClasses(0) })
     }
 
     /// Computes the possible starts of a match.
-    pub(crate) fn begin(&self) -> Begin {
+    pub(crate) fn match_starts(&self) -> MatchStarts {
         match &self.kind {
             Kind::Expression { automaton, start } => {
                 let is_whole = |state| automaton.is_match_state(automaton.next_eoi_state(state));
@@ -192,7 +199,7 @@ impl Pattern {
                     Some(state) if !is_whole(state) => Some(automaton.next_state(state, byte)),
                     _ => None,
                 };
-                Begin::new(Some(*start), next, |state| state.is_some_and(|state| automaton.is_dead_state(state)))
+                MatchStarts::new(Some(*start), next, |state| state.is_some_and(|state| automaton.is_dead_state(state)))
             }
             Kind::Words(tree) => {
                 let start = tree.start_state(AnchoredWords::Yes).ok();
@@ -200,19 +207,19 @@ impl Pattern {
                     Some(state) if !tree.is_match(state) => Some(tree.next_state(AnchoredWords::Yes, state, byte)),
                     _ => None,
                 };
-                Begin::new(start, next, |state| state.is_some_and(|state| tree.is_dead(state)))
+                MatchStarts::new(start, next, |state| state.is_some_and(|state| tree.is_dead(state)))
             }
         }
     }
 
     /// Appends the lengths of all matches at the start of `text` to `ends`, shortest first.
-    pub(crate) fn look(&self, text: &[u8], ends: &mut Vec<usize>) -> Look {
+    pub(crate) fn match_prefix(&self, text: &[u8], ends: &mut Vec<usize>) -> MatchStatus {
         let within = &text[..text.len().min(self.longest)];
         let is_open = match &self.kind {
-            Kind::Expression { automaton, start } => expression(automaton, *start, within, ends),
-            Kind::Words(tree) => words(tree, within, ends),
+            Kind::Expression { automaton, start } => match_regex(automaton, *start, within, ends),
+            Kind::Words(tree) => match_words(tree, within, ends),
         };
-        if is_open && within.len() == text.len() { Look::Open } else { Look::Done }
+        if is_open && within.len() == text.len() { MatchStatus::Open } else { MatchStatus::Done }
     }
 }
 
@@ -237,7 +244,7 @@ fn matches_without(automaton: &dense::DFA<Vec<u32>>, start: StateID, is_it: fn(u
 
 /// Appends the lengths of the automaton's matches to `ends`. Returns whether the automaton could still accept more
 /// input at the end of `text`.
-fn expression(automaton: &dense::DFA<Vec<u32>>, start: StateID, text: &[u8], ends: &mut Vec<usize>) -> bool {
+fn match_regex(automaton: &dense::DFA<Vec<u32>>, start: StateID, text: &[u8], ends: &mut Vec<usize>) -> bool {
     let mut state = start;
     for (at, &byte) in text.iter().enumerate() {
         state = automaton.next_state(state, byte);
@@ -256,7 +263,7 @@ fn expression(automaton: &dense::DFA<Vec<u32>>, start: StateID, text: &[u8], end
     true
 }
 
-fn words(tree: &WordTree, text: &[u8], ends: &mut Vec<usize>) -> bool {
+fn match_words(tree: &WordTree, text: &[u8], ends: &mut Vec<usize>) -> bool {
     let Ok(mut state) = tree.start_state(AnchoredWords::Yes) else { return false };
     for (at, &byte) in text.iter().enumerate() {
         state = tree.next_state(AnchoredWords::Yes, state, byte);
@@ -282,7 +289,7 @@ fn parse(pattern: &str) -> Result<Hir, String> {
 }
 
 /// Strips `\b` from both ends of a pattern, and returns whether each end had it.
-fn without_bounds(hir: Hir) -> (Hir, [bool; 2]) {
+fn strip_word_boundaries(hir: Hir) -> (Hir, [bool; 2]) {
     let is_bound = |hir: &Hir| matches!(hir.kind(), HirKind::Look(hir::Look::WordAscii | hir::Look::WordUnicode));
     let HirKind::Concat(parts) = hir.kind() else { return (hir, [false; 2]) };
     let bounds = [parts.first().is_some_and(is_bound), parts.last().is_some_and(is_bound)];
@@ -292,7 +299,7 @@ fn without_bounds(hir: Hir) -> (Hir, [bool; 2]) {
 
 /// Returns the variants of a phrase in typeset text: with a line break at any one space, with no-break spaces and with
 /// double spaces.
-fn wrapped(phrase: &str) -> Vec<String> {
+fn whitespace_variants(phrase: &str) -> Vec<String> {
     let mut all = vec![phrase.to_owned()];
     if phrase.contains(' ') {
         all.extend(["\u{a0}", "  "].map(|space| phrase.replace(' ', space)));
@@ -304,7 +311,7 @@ fn wrapped(phrase: &str) -> Vec<String> {
 }
 
 /// Returns the common capitalizations of a word. The automaton ignores case only for ASCII letters.
-pub(crate) fn spellings(word: &str) -> Vec<String> {
+pub(crate) fn case_variants(word: &str) -> Vec<String> {
     if word.is_ascii() {
         return vec![word.to_owned()];
     }

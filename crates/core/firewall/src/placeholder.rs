@@ -3,35 +3,35 @@
 //! A value has the same placeholder in all of a team's requests, so that models can distinguish values and prompt
 //! caching keeps working.
 
-use crate::builtin::Class;
-use crate::request_numbers::OwnNumbers;
-use crate::url_tracker::{AddressWatch, ends_host};
+use crate::builtin::DataClass;
+use crate::request_numbers::RequestNumbers;
+use crate::url_tracker::{UrlTracker, ends_host};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
-/// The number of hexadecimal digits in a placeholder. `MORE_DIGITS` is used after a collision.
+/// The number of hexadecimal digits in a placeholder. `COLLISION_DIGITS` is used after a collision.
 const DIGITS: usize = 6;
-const MORE_DIGITS: usize = 12;
+const COLLISION_DIGITS: usize = 12;
 /// The maximum length of a placeholder, in bytes. A rule name has at most 40 characters, and a placeholder that a
 /// client typed has a few extra characters.
-const LONGEST: usize = 128;
+const PLACEHOLDER_BYTES_MAX: usize = 128;
 /// The maximum number of URLs that are recorded for one request.
-const ADDRESSES_MAX: usize = 4_096;
+const URLS_MAX: usize = 4_096;
 /// The maximum number of bytes of one request that are searched for known values. Each byte counts once per value.
-const SEARCHED_MAX: usize = 256 << 20;
+const SEARCH_BYTES_MAX: usize = 256 << 20;
 
 /// The placeholders of one request and their original values.
 #[derive(Clone, Default)]
-pub struct StandIns {
+pub struct Placeholders {
     secret: [u8; 32],
     of_values: BTreeMap<(String, String), String>,
-    values: BTreeMap<String, Value>,
+    values: BTreeMap<String, OriginalValue>,
     /// The URLs with redacted values that the client sent, each truncated after a placeholder.
     addresses: BTreeSet<String>,
     /// The placeholders, keyed by the uppercase form of the name between their brackets.
     names: BTreeMap<String, String>,
-    pub(crate) numbers: OwnNumbers,
+    pub(crate) numbers: RequestNumbers,
     /// Whether the client is a coding agent, which builds new URLs for the hosts that it knows.
     pub(crate) is_of_agent: bool,
     searched: usize,
@@ -39,27 +39,27 @@ pub struct StandIns {
 
 /// The original value behind a placeholder.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Value {
+pub struct OriginalValue {
     /// The text that the client sent.
     pub text: String,
     /// The category of the value, or `None` if the client typed text that looks like a placeholder.
-    pub class: Option<Class>,
+    pub class: Option<DataClass>,
 }
 
-impl std::fmt::Debug for StandIns {
+impl std::fmt::Debug for Placeholders {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StandIns").field("values", &self.values.len()).finish_non_exhaustive()
     }
 }
 
-impl StandIns {
+impl Placeholders {
     /// Creates an empty set of placeholders for a request. `secret` belongs to the request's team.
     pub fn new(secret: [u8; 32]) -> Self {
         Self { secret, ..Self::default() }
     }
 
     /// Sets whether the request comes from a coding agent.
-    pub fn of_agent(self, is_of_agent: bool) -> Self {
+    pub fn with_coding_agent(self, is_of_agent: bool) -> Self {
         Self { is_of_agent, ..self }
     }
 
@@ -69,13 +69,13 @@ impl StandIns {
     }
 
     /// Returns the placeholder for a matched value, and records the value so that it can be restored.
-    pub fn put(&mut self, rule: &str, class: Class, text: &str) -> &str {
+    pub fn redact(&mut self, rule: &str, class: DataClass, text: &str) -> &str {
         let name = (rule.to_owned(), text.to_owned());
         if !self.of_values.contains_key(&name) {
-            let short = self.text(rule, text, DIGITS);
+            let short = self.compute(rule, text, DIGITS);
             let is_taken = self.values.get(&short).is_some_and(|value| value.text != text);
-            let stand_in = if is_taken { self.text(rule, text, MORE_DIGITS) } else { short };
-            self.insert(&stand_in, Value { text: text.to_owned(), class: Some(class) });
+            let stand_in = if is_taken { self.compute(rule, text, COLLISION_DIGITS) } else { short };
+            self.insert(&stand_in, OriginalValue { text: text.to_owned(), class: Some(class) });
             self.of_values.insert(name.clone(), stand_in);
         }
         &self.of_values[&name]
@@ -85,7 +85,7 @@ impl StandIns {
     ///
     /// For a coding agent, each line gets a separate placeholder that excludes the line number and indentation. The
     /// agent can rewrite the lines with different numbers and indentation, or with patch markers.
-    pub fn parts(&self, text: &str, at: Range<usize>) -> Vec<Range<usize>> {
+    pub fn split_match(&self, text: &str, at: Range<usize>) -> Vec<Range<usize>> {
         if !self.is_of_agent || !text[at.clone()].contains('\n') {
             return vec![at];
         }
@@ -107,9 +107,9 @@ impl StandIns {
     ///
     /// These values were restored in the arguments, possibly without the context that a rule needs to detect them. An
     /// example is two lines of a key in a patch. `edits` is sorted by position before and after the call.
-    pub fn put_known(&mut self, text: &str, edits: &mut Vec<(Range<usize>, String)>) {
+    pub fn redact_known(&mut self, text: &str, edits: &mut Vec<(Range<usize>, String)>) {
         let searched = self.searched.saturating_add(self.of_values.len().saturating_mul(text.len() + 1));
-        if !self.is_of_agent || searched > SEARCHED_MAX {
+        if !self.is_of_agent || searched > SEARCH_BYTES_MAX {
             return;
         }
         self.searched = searched;
@@ -133,7 +133,7 @@ impl StandIns {
 
     /// Computes the placeholder for a value without recording it. This is used for values that did not come from the
     /// client and are never restored.
-    pub fn text(&self, rule: &str, text: &str, digits: usize) -> String {
+    pub fn compute(&self, rule: &str, text: &str, digits: usize) -> String {
         let hash = Sha256::new().chain_update(self.secret).chain_update(rule).chain_update([0]).chain_update(text);
         let hash = hash.finalize();
         let hex: String = hash.iter().take(digits / 2).map(|byte| format!("{byte:02x}")).collect();
@@ -142,31 +142,31 @@ impl StandIns {
 
     /// Returns the replacement for a value in a response: the value itself if the client sent it, and otherwise a
     /// placeholder.
-    pub fn in_answer(&self, rule: &str, text: &str) -> String {
+    pub fn response_replacement(&self, rule: &str, text: &str) -> String {
         match self.of_values.contains_key(&(rule.to_owned(), text.to_owned())) {
             true => text.to_owned(),
-            false => self.text(rule, text, DIGITS),
+            false => self.compute(rule, text, DIGITS),
         }
     }
 
     /// Records the URLs with placeholders in a text that is sent to the model.
     ///
     /// Values can be restored in a URL that the client sent itself, because that URL discloses nothing new.
-    pub fn note_addresses(&mut self, text: &str) {
-        let mut watch = AddressWatch::default();
+    pub fn record_urls(&mut self, text: &str) {
+        let mut watch = UrlTracker::default();
         let mut from = 0;
         while let Some(at) = text[from..].find('<').map(|at| from + at) {
-            watch.pass(&text[from..at]);
-            let end = end_of(text, at);
+            watch.advance(&text[from..at]);
+            let end = placeholder_end(text, at);
             from = match end.filter(|&end| self.values.contains_key(&text[at..end])) {
                 Some(end) => {
                     let rest = if watch.is_in_host() { text[end..].split(ends_host).next() } else { None };
-                    let address = watch.with(&text[at..end]).filter(|_| self.addresses.len() < ADDRESSES_MAX);
+                    let address = watch.push_placeholder(&text[at..end]).filter(|_| self.addresses.len() < URLS_MAX);
                     self.addresses.extend(address.map(|address| format!("{address}{}", rest.unwrap_or_default())));
                     end
                 }
                 None => {
-                    watch.pass("<");
+                    watch.advance("<");
                     at + 1
                 }
             };
@@ -174,55 +174,55 @@ impl StandIns {
     }
 
     /// Records the long numbers in a request text, so that they are not redacted in the response.
-    pub fn note_numbers(&mut self, text: &str) {
-        self.numbers.note(text);
+    pub fn record_numbers(&mut self, text: &str) {
+        self.numbers.record(text);
     }
 
     /// Returns whether the client sent a URL that starts with `begin`. If the placeholder is in the host, `begin` must
     /// include the rest of the host.
-    pub(crate) fn has_address(&self, begin: &str) -> bool {
+    pub(crate) fn has_url(&self, begin: &str) -> bool {
         self.addresses.contains(begin)
     }
 
     /// Returns the ranges in the client's text that equal one of this request's placeholders, whether by accident or on
     /// purpose.
-    pub fn typed(&self, text: &str) -> Vec<Range<usize>> {
+    pub fn find_literals(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         for (at, _) in text.match_indices('<') {
-            let end = end_of(text, at);
+            let end = placeholder_end(text, at);
             found.extend(end.filter(|&end| self.values.contains_key(&text[at..end])).map(|end| at..end));
         }
         found
     }
 
-    /// Returns a substitute for text that [`StandIns::typed`] found. The model sees the substitute, and the response
+    /// Returns a substitute for text that [`Placeholders::find_literals`] found. The model sees the substitute, and the response
     /// restores the text as the client typed it.
-    pub fn put_typed(&mut self, text: &str) -> String {
+    pub fn escape_literal(&mut self, text: &str) -> String {
         let stand_in = format!("{}_>", text.trim_end_matches('>'));
-        self.insert(&stand_in, Value { text: text.to_owned(), class: None });
+        self.insert(&stand_in, OriginalValue { text: text.to_owned(), class: None });
         stand_in
     }
 
-    fn insert(&mut self, stand_in: &str, value: Value) {
+    fn insert(&mut self, stand_in: &str, value: OriginalValue) {
         self.names.insert(stand_in.trim_matches(['<', '>']).to_ascii_uppercase(), stand_in.to_owned());
         self.values.insert(stand_in.to_owned(), value);
     }
 
     /// Returns the original value of a placeholder.
-    pub(crate) fn value(&self, stand_in: &str) -> Option<&Value> {
+    pub(crate) fn value(&self, stand_in: &str) -> Option<&OriginalValue> {
         self.values.get(stand_in)
     }
 
     /// Returns the placeholder with this name, if any, and whether the name is a prefix of another placeholder's name.
-    pub(crate) fn named(&self, name: &str) -> (Option<&str>, bool) {
+    pub(crate) fn find_by_name(&self, name: &str) -> (Option<&str>, bool) {
         let next = self.names.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next();
         (self.names.get(name).map(String::as_str), next.is_some_and(|(next, _)| next.starts_with(name)))
     }
 }
 
 /// Returns the offset after the next `>` from `at`, if the `>` is within the maximum length of a placeholder.
-fn end_of(text: &str, at: usize) -> Option<usize> {
-    let within = &text[at..text.floor_char_boundary(at + LONGEST)];
+fn placeholder_end(text: &str, at: usize) -> Option<usize> {
+    let within = &text[at..text.floor_char_boundary(at + PLACEHOLDER_BYTES_MAX)];
     within.find('>').map(|length| at + length + 1)
 }
 
@@ -232,45 +232,46 @@ mod tests {
 
     #[test]
     fn a_value_has_one_placeholder_in_all_requests_of_a_team() {
-        let mut one = StandIns::new([1; 32]);
-        let mut two = StandIns::new([1; 32]);
-        let mut other = StandIns::new([2; 32]);
-        let put = |all: &mut StandIns, text: &str| all.put("email", Class::Personal, text).to_owned();
+        let mut one = Placeholders::new([1; 32]);
+        let mut two = Placeholders::new([1; 32]);
+        let mut other = Placeholders::new([2; 32]);
+        let put = |all: &mut Placeholders, text: &str| all.redact("email", DataClass::Personal, text).to_owned();
         let first = put(&mut one, "a@b.de");
         assert_eq!(first, put(&mut two, "a@b.de"));
         assert!(first.starts_with("<EMAIL_") && first.len() == "<EMAIL_7f3a9c>".len(), "{first}");
         assert_ne!(first, put(&mut other, "a@b.de"));
         assert_ne!(first, put(&mut one, "A@b.de"));
         assert_eq!(
-            (one.in_answer("email", "a@b.de"), two.in_answer("email", "x@b.de")),
-            ("a@b.de".to_owned(), one.text("email", "x@b.de", DIGITS))
+            (one.response_replacement("email", "a@b.de"), two.response_replacement("email", "x@b.de")),
+            ("a@b.de".to_owned(), one.compute("email", "x@b.de", DIGITS))
         );
     }
 
     #[test]
     fn for_an_agent_each_line_of_a_value_has_a_placeholder() {
         let text = "6\t  -----BEGIN\r\n     7→  12AB\n8\t\n9:END";
-        let parts = |is_of_agent| StandIns::default().of_agent(is_of_agent).parts(text, 4..text.len());
+        let parts =
+            |is_of_agent| Placeholders::default().with_coding_agent(is_of_agent).split_match(text, 4..text.len());
         assert_eq!(parts(true).into_iter().map(|at| &text[at]).collect::<Vec<_>>(), ["-----BEGIN", "12AB", "END"]);
         assert_eq!(parts(false), [Range { start: 4, end: text.len() }]);
     }
 
     #[test]
     fn a_colliding_placeholder_gets_more_digits() {
-        let mut all = StandIns::new([1; 32]);
-        let short = all.text("email", "a@b.de", DIGITS);
-        all.values.insert(short.clone(), Value { text: "x@y.de".to_owned(), class: Some(Class::Personal) });
-        let long = all.put("email", Class::Personal, "a@b.de").to_owned();
+        let mut all = Placeholders::new([1; 32]);
+        let short = all.compute("email", "a@b.de", DIGITS);
+        all.values.insert(short.clone(), OriginalValue { text: "x@y.de".to_owned(), class: Some(DataClass::Personal) });
+        let long = all.redact("email", DataClass::Personal, "a@b.de").to_owned();
         assert_eq!((long.len(), &long[..short.len() - 1]), (short.len() + 6, &short[..short.len() - 1]));
     }
 
     #[test]
     fn a_placeholder_typed_by_the_client_is_distinguished() {
-        let mut all = StandIns::new([1; 32]);
-        let stand_in = all.put("email", Class::Personal, "a@b.de").to_owned();
+        let mut all = Placeholders::new([1; 32]);
+        let stand_in = all.redact("email", DataClass::Personal, "a@b.de").to_owned();
         let text = format!("<b> {stand_in} <EMAIL_000000>");
-        assert_eq!(all.typed(&text), vec![Range { start: 4, end: 4 + stand_in.len() }]);
-        let typed = all.put_typed(&stand_in);
+        assert_eq!(all.find_literals(&text), vec![Range { start: 4, end: 4 + stand_in.len() }]);
+        let typed = all.escape_literal(&stand_in);
         assert_eq!(all.value(&typed).map(|value| value.text.clone()), Some(stand_in));
     }
 }

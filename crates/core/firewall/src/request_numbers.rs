@@ -8,23 +8,23 @@ use crate::unicode_variants;
 /// The minimum number of digits in a tracked number. Shorter numbers occur in every text.
 const DIGITS_MIN: usize = 7;
 /// The maximum number of separator bytes between two digits of one number, as in `(030) 12`.
-const BETWEEN_MAX: usize = 3;
+const SEPARATOR_BYTES_MAX: usize = 3;
 /// The maximum number of digits that are tracked for one request.
 const DIGITS_MAX: usize = 256 << 10;
 
 /// The long numbers in a request, each stored as its digits followed by a space.
 #[derive(Clone, Default)]
-pub(crate) struct OwnNumbers(String);
+pub(crate) struct RequestNumbers(String);
 
-impl OwnNumbers {
-    pub(crate) fn note(&mut self, text: &str) {
+impl RequestNumbers {
+    pub(crate) fn record(&mut self, text: &str) {
         let mut rest = text.as_bytes();
         while let Some(first) = rest.iter().position(u8::is_ascii_digit).filter(|_| self.0.len() < DIGITS_MAX) {
             let begin = self.0.len();
             let mut between = 0;
             rest = &rest[first..];
             while let [byte, more @ ..] = rest
-                && between <= BETWEEN_MAX
+                && between <= SEPARATOR_BYTES_MAX
                 && !byte.is_ascii_alphabetic()
                 && self.0.len() < DIGITS_MAX
             {
@@ -37,8 +37,8 @@ impl OwnNumbers {
     }
 
     /// Returns whether `matched` is a number that occurs in the request.
-    pub(crate) fn has(&self, matched: &str) -> bool {
-        let plain = unicode_variants::plain(matched);
+    pub(crate) fn contains(&self, matched: &str) -> bool {
+        let plain = unicode_variants::normalize(matched);
         let digits: String = plain.chars().filter(char::is_ascii_digit).collect();
         let letters = plain.chars().filter(|letter| letter.is_alphabetic()).count();
         digits.len() >= DIGITS_MIN.max(2 * letters) && self.0.contains(&digits)

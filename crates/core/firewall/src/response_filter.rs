@@ -3,18 +3,18 @@
 //! A rule's match is replaced or blocks the response. Placeholders are restored to the original values from the
 //! request.
 
-use crate::builtin::Class;
-use crate::placeholder::StandIns;
-use crate::placeholder_variants::{self, Begins, Escapes};
+use crate::builtin::DataClass;
+use crate::placeholder::Placeholders;
+use crate::placeholder_variants::{self, EscapeStyle, PlaceholderMatch};
 use crate::rules::Mode;
 use crate::scan::{Modes, Scanner};
-use crate::text_stream::{Part, TextStream};
-use crate::url_tracker::{AddressWatch, ends_host};
+use crate::text_stream::{ScanEvent, TextStream};
+use crate::url_tracker::{UrlTracker, ends_host};
 use std::sync::Arc;
 
 /// The destination of a text, which determines the values that can be restored in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goes {
+pub enum TextDestination {
     /// The text is shown to users.
     ToClient,
     /// The text is part of the arguments of a tool call.
@@ -28,7 +28,7 @@ pub enum Goes {
 
 /// An output event of the response filter. Events are emitted in text order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step<'a> {
+pub enum FilterEvent<'a> {
     /// Text that is forwarded unchanged.
     Same(&'a str),
     /// Text that is replaced.
@@ -46,96 +46,100 @@ pub enum Step<'a> {
 
 /// A streaming filter for one text of a response.
 #[derive(Debug)]
-pub struct AnswerText {
+pub struct ResponseFilter {
     scanner: Arc<Scanner>,
     modes: Modes,
     /// The stream for the rules that redact or block, or `None` if there are no such rules.
     acting: Option<TextStream>,
     /// The stream for the rules that only monitor. This stream never delays the output.
     counting: Option<TextStream>,
-    returning: Returning,
+    returning: Restorer,
 }
 
-impl AnswerText {
+impl ResponseFilter {
     /// Creates a filter for a new text.
-    pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: Goes) -> Self {
+    pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: TextDestination) -> Self {
         let only = |is_it: fn(Mode) -> bool| {
             let own: Modes = modes.iter().map(|&mode| if is_it(mode) { mode } else { Mode::Disabled }).collect();
             own.iter().any(|&mode| mode != Mode::Disabled).then(|| TextStream::new(scanner.clone(), own))
         };
-        let acting = only(Mode::acts);
+        let acting = only(Mode::is_enforcing);
         let counting = only(|mode| mode == Mode::Monitor);
         let returning =
-            Returning { goes, waits: String::new(), address: AddressWatch::default(), host: None, is_in_word: false };
+            Restorer { goes, waits: String::new(), address: UrlTracker::default(), host: None, is_in_word: false };
         Self { scanner, modes, acting, counting, returning }
     }
 
     /// Processes the next chunk of the text, and passes the resulting events to `out`.
-    pub fn push(&mut self, values: &StandIns, piece: &str, member: &str, out: &mut dyn FnMut(Step<'_>)) {
+    pub fn push(&mut self, values: &Placeholders, piece: &str, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let Self { scanner, modes, acting, counting, returning } = self;
         if let Some(counting) = counting {
-            counting.push(piece, member, &mut |part| count(&part, out));
+            counting.push(piece, member, &mut |part| report_match(&part, out));
         }
         match acting {
             None => returning.push(values, piece, out),
-            Some(acting) => acting.push(piece, member, &mut |part| act(scanner, modes, values, returning, part, out)),
+            Some(acting) => {
+                acting.push(piece, member, &mut |part| apply_mode(scanner, modes, values, returning, part, out))
+            }
         }
     }
 
     /// Processes the end of the text, and flushes all buffered output.
-    pub fn finish(&mut self, values: &StandIns, member: &str, out: &mut dyn FnMut(Step<'_>)) {
+    pub fn finish(&mut self, values: &Placeholders, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let Self { scanner, modes, acting, counting, returning } = self;
         if let Some(counting) = counting {
-            counting.finish(member, &mut |part| count(&part, out));
+            counting.finish(member, &mut |part| report_match(&part, out));
         }
         if let Some(acting) = acting {
-            acting.finish(member, &mut |part| act(scanner, modes, values, returning, part, out));
+            acting.finish(member, &mut |part| apply_mode(scanner, modes, values, returning, part, out));
         }
         returning.flush(values, out);
-        returning.host(values, Host::Ends, out);
-        (returning.address, returning.is_in_word) = (AddressWatch::default(), false);
+        returning.resolve_host_placeholder(values, HostState::Ends, out);
+        (returning.address, returning.is_in_word) = (UrlTracker::default(), false);
     }
 
     /// Returns the number of bytes that are held back.
-    pub fn waiting(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         let host = self.returning.host.as_ref().map_or(0, |(written, rest)| written.text.len() + rest.len());
-        self.acting.as_ref().map_or(0, TextStream::waiting) + self.returning.waits.len() + host
+        self.acting.as_ref().map_or(0, TextStream::buffered_bytes) + self.returning.waits.len() + host
     }
 }
 
-fn count(part: &Part<'_>, out: &mut dyn FnMut(Step<'_>)) {
-    if let Part::Found(rule) = part {
-        out(Step::Found(*rule));
+fn report_match(part: &ScanEvent<'_>, out: &mut dyn FnMut(FilterEvent<'_>)) {
+    if let ScanEvent::Found(rule) = part {
+        out(FilterEvent::Found(*rule));
     }
 }
 
-fn act(
+fn apply_mode(
     scanner: &Scanner,
     modes: &Modes,
-    values: &StandIns,
-    returning: &mut Returning,
-    part: Part<'_>,
-    out: &mut dyn FnMut(Step<'_>),
+    values: &Placeholders,
+    returning: &mut Restorer,
+    part: ScanEvent<'_>,
+    out: &mut dyn FnMut(FilterEvent<'_>),
 ) {
     match part {
-        Part::Text(text) => returning.push(values, text, out),
-        Part::Found(rule) => out(Step::Found(rule)),
-        Part::Match(rule, was) => {
+        ScanEvent::Text(text) => returning.push(values, text, out),
+        ScanEvent::Found(rule) => out(FilterEvent::Found(rule)),
+        ScanEvent::Match(rule, was) => {
             returning.flush(values, out);
-            returning.host(values, Host::GoesOn, out);
+            returning.resolve_host_placeholder(values, HostState::GoesOn, out);
             returning.is_in_word = false;
             if modes[usize::from(rule)] == Mode::Enforce {
-                out(Step::Blocked(rule));
-            } else if returning.goes == Goes::Sealed || matches!(returning.goes, Goes::ToTool { .. }) {
+                out(FilterEvent::Blocked(rule));
+            } else if returning.goes == TextDestination::Sealed
+                || matches!(returning.goes, TextDestination::ToTool { .. })
+            {
                 // Tool arguments contain the model's or the client's own values. Leave them unchanged, because a
                 // placeholder that a tool writes to a file could never be resolved.
-                returning.address.pass(was);
-                out(Step::Same(was));
+                returning.address.advance(was);
+                out(FilterEvent::Same(was));
             } else {
-                let is_own = scanner.looks_at_both(rule) && values.numbers.has(was);
-                let text = if is_own { was.to_owned() } else { values.in_answer(scanner.name(rule), was) };
-                returning.address.pass(&text);
-                out(if text == was { Step::Same(was) } else { Step::Other { was, text: &text } });
+                let is_own = scanner.scans_both_directions(rule) && values.numbers.contains(was);
+                let text = if is_own { was.to_owned() } else { values.response_replacement(scanner.name(rule), was) };
+                returning.address.advance(&text);
+                out(if text == was { FilterEvent::Same(was) } else { FilterEvent::Other { was, text: &text } });
             }
         }
     }
@@ -146,29 +150,29 @@ fn act(
 /// Inside a URL, a value is restored only if the client sent that URL itself. Otherwise, a prompt injection could use a
 /// URL to exfiltrate the value.
 #[derive(Debug)]
-struct Returning {
-    goes: Goes,
+struct Restorer {
+    goes: TextDestination,
     /// Buffered text that might be the start of a placeholder.
     waits: String,
-    address: AddressWatch,
+    address: UrlTracker,
     /// A pending placeholder in the host of a URL, and the text after it. The value is restored if the client sent the
     /// same host.
-    host: Option<(Written, String)>,
+    host: Option<(PlaceholderSpelling, String)>,
     /// Whether the last forwarded character is a letter or digit.
     is_in_word: bool,
 }
 
 /// A placeholder together with the spelling that the model used for it.
 #[derive(Debug)]
-struct Written {
+struct PlaceholderSpelling {
     stand_in: String,
     text: String,
-    escapes: Escapes,
+    escapes: EscapeStyle,
 }
 
 /// The known state of a URL's host when a placeholder in the host is resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Host {
+enum HostState {
     /// The host is complete.
     Ends,
     /// The host is complete unless another placeholder follows.
@@ -180,20 +184,20 @@ enum Host {
 /// The maximum number of bytes that are buffered while waiting for the end of a host.
 const HOST_MAX: usize = 256;
 
-impl Returning {
-    fn push(&mut self, values: &StandIns, piece: &str, out: &mut dyn FnMut(Step<'_>)) {
-        if values.is_empty() || self.goes == Goes::Sealed {
-            return out(Step::Same(piece));
+impl Restorer {
+    fn push(&mut self, values: &Placeholders, piece: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
+        if values.is_empty() || self.goes == TextDestination::Sealed {
+            return out(FilterEvent::Same(piece));
         }
         if self.waits.is_empty() {
-            return self.read(values, piece, false, out);
+            return self.restore(values, piece, false, out);
         }
         let text = std::mem::take(&mut self.waits) + piece;
-        self.read(values, &text, false, out);
+        self.restore(values, &text, false, out);
     }
 
     /// Emits `text` with its placeholders restored, but buffers a suffix that could still become a placeholder.
-    fn read(&mut self, values: &StandIns, text: &str, is_whole: bool, out: &mut dyn FnMut(Step<'_>)) {
+    fn restore(&mut self, values: &Placeholders, text: &str, is_whole: bool, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let mut rest = text;
         while !rest.is_empty() {
             if let Some((_, host)) = &mut self.host {
@@ -202,40 +206,52 @@ impl Returning {
                 rest = &rest[until..];
                 if !rest.is_empty() || host.len() > HOST_MAX {
                     let may_go_on = rest.is_empty() || rest.starts_with(['<', '\\']);
-                    self.host(values, if may_go_on { Host::MayEnd } else { Host::Ends }, out);
+                    self.resolve_host_placeholder(
+                        values,
+                        if may_go_on { HostState::MayEnd } else { HostState::Ends },
+                        out,
+                    );
                 }
                 continue;
             }
             let bytes = rest.as_bytes();
             let mut is_in_word = self.is_in_word;
             let next = bytes.iter().enumerate().find_map(|(at, byte)| {
-                let may = placeholder_variants::may_begin(
+                let may = placeholder_variants::can_start(
                     *byte,
                     std::mem::replace(&mut is_in_word, byte.is_ascii_alphanumeric()),
                 );
-                may.then(|| (at, placeholder_variants::begins(values, &bytes[at..], is_whole)))
-                    .filter(|(_, it)| *it != Begins::Other)
+                may.then(|| (at, placeholder_variants::match_placeholder(values, &bytes[at..], is_whole)))
+                    .filter(|(_, it)| *it != PlaceholderMatch::Other)
             });
-            let (at, begins) = next.unwrap_or((rest.len(), Begins::Other));
-            self.pass(&rest[..at], out);
-            let Begins::StandIn(stand_in, length, escapes) = begins else { return self.waits.push_str(&rest[at..]) };
-            let written = Written { stand_in: stand_in.to_owned(), text: rest[at..at + length].to_owned(), escapes };
+            let (at, begins) = next.unwrap_or((rest.len(), PlaceholderMatch::Other));
+            self.emit_unchanged(&rest[..at], out);
+            let PlaceholderMatch::StandIn(stand_in, length, escapes) = begins else {
+                return self.waits.push_str(&rest[at..]);
+            };
+            let written =
+                PlaceholderSpelling { stand_in: stand_in.to_owned(), text: rest[at..at + length].to_owned(), escapes };
             (rest, self.is_in_word) = (&rest[at + length..], false);
             if self.address.is_in_host() {
                 self.host = Some((written, String::new()));
             } else {
-                let is_own = self.address.with(stand_in).is_some_and(|address| values.has_address(address));
-                self.give(values, &written, is_own, out);
+                let is_own = self.address.push_placeholder(stand_in).is_some_and(|address| values.has_url(address));
+                self.emit_restored(values, &written, is_own, out);
             }
         }
     }
 
     /// Decides whether to restore the pending placeholder in a URL's host, and emits the result.
-    fn host(&mut self, values: &StandIns, host: Host, out: &mut dyn FnMut(Step<'_>)) {
+    fn resolve_host_placeholder(
+        &mut self,
+        values: &Placeholders,
+        host: HostState,
+        out: &mut dyn FnMut(FilterEvent<'_>),
+    ) {
         let Some((written, rest)) = self.host.take() else { return };
         let before = self.address.text();
         let stand_in = &written.stand_in;
-        let was_sent = host != Host::GoesOn && values.has_address(&format!("{before}{stand_in}{rest}"));
+        let was_sent = host != HostState::GoesOn && values.has_url(&format!("{before}{stand_in}{rest}"));
         let is_machine = |value: &str| match value.contains('@') {
             // A password followed by `@` and a host looks like an email address.
             true => before.ends_with(['/', ':']),
@@ -243,67 +259,79 @@ impl Returning {
         };
         // The value alone determines the destination of the URL, regardless of the port and path.
         let is_own_machine = values.is_of_agent
-            && host == Host::Ends
+            && host == HostState::Ends
             && (rest.is_empty() || rest.starts_with(':') && !rest.contains(['@', '%', '&']))
             && values.value(stand_in).is_some_and(|value| is_machine(&value.text));
-        self.give(values, &written, was_sent || is_own_machine, out);
-        self.address.with(stand_in);
-        self.pass(&rest, out);
+        self.emit_restored(values, &written, was_sent || is_own_machine, out);
+        self.address.push_placeholder(stand_in);
+        self.emit_unchanged(&rest, out);
     }
 
-    fn give(&self, values: &StandIns, written: &Written, is_own_address: bool, out: &mut dyn FnMut(Step<'_>)) {
-        match values.value(&written.stand_in).filter(|value| self.may_have(value.class, is_own_address)) {
-            Some(value) => out(Step::Other { was: &written.text, text: &written.escapes.of(&value.text) }),
-            None => out(Step::Same(&written.text)),
+    fn emit_restored(
+        &self,
+        values: &Placeholders,
+        written: &PlaceholderSpelling,
+        is_own_address: bool,
+        out: &mut dyn FnMut(FilterEvent<'_>),
+    ) {
+        match values.value(&written.stand_in).filter(|value| self.can_restore(value.class, is_own_address)) {
+            Some(value) => out(FilterEvent::Other { was: &written.text, text: &written.escapes.escape(&value.text) }),
+            None => out(FilterEvent::Same(&written.text)),
         }
     }
 
-    fn may_have(&self, class: Option<Class>, is_own_address: bool) -> bool {
+    fn can_restore(&self, class: Option<DataClass>, is_own_address: bool) -> bool {
         match (class, self.goes) {
             // The client typed this placeholder-like text itself.
             (None, _) => true,
-            _ if self.address.is_in() && !is_own_address => false,
-            (Some(_), Goes::ToClient) | (Some(Class::Personal | Class::Attack), Goes::ToTool { .. }) => true,
-            (Some(_), Goes::ToTool { is_trusted }) => is_trusted,
-            (Some(_), Goes::Sealed) => false,
+            _ if self.address.is_in_url() && !is_own_address => false,
+            (Some(_), TextDestination::ToClient)
+            | (Some(DataClass::Personal | DataClass::Attack), TextDestination::ToTool { .. }) => true,
+            (Some(_), TextDestination::ToTool { is_trusted }) => is_trusted,
+            (Some(_), TextDestination::Sealed) => false,
         }
     }
 
-    fn pass(&mut self, text: &str, out: &mut dyn FnMut(Step<'_>)) {
-        self.address.pass(text);
+    fn emit_unchanged(&mut self, text: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
+        self.address.advance(text);
         if let Some(last) = text.bytes().next_back() {
             self.is_in_word = last.is_ascii_alphanumeric();
-            out(Step::Same(text));
+            out(FilterEvent::Same(text));
         }
     }
 
-    fn flush(&mut self, values: &StandIns, out: &mut dyn FnMut(Step<'_>)) {
+    fn flush(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
         let waits = std::mem::take(&mut self.waits);
-        self.read(values, &waits, true, out);
+        self.restore(values, &waits, true, out);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::{For, Rule, RuleSet, Whose};
-    use crate::scan::Way;
+    use crate::rules::{Rule, RuleScope, RuleSet, RuleSubject};
+    use crate::scan::Direction;
 
     fn scanner(modes: &[(&str, Mode)]) -> (Arc<Scanner>, Modes) {
-        let rule = |mode| Rule { modes: [(For::Cluster, mode)].into(), ..Rule::default() };
+        let rule = |mode| Rule { modes: [(RuleScope::Cluster, mode)].into(), ..Rule::default() };
         let rules = modes.iter().map(|(name, mode)| ((*name).to_owned(), rule(*mode))).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(Whose::default(), Way::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
         (scanner, modes)
     }
 
-    fn said(values: &StandIns, (scanner, modes): &(Arc<Scanner>, Modes), goes: Goes, pieces: &[&str]) -> String {
-        let mut text = AnswerText::new(scanner.clone(), modes.clone(), goes);
+    fn said(
+        values: &Placeholders,
+        (scanner, modes): &(Arc<Scanner>, Modes),
+        goes: TextDestination,
+        pieces: &[&str],
+    ) -> String {
+        let mut text = ResponseFilter::new(scanner.clone(), modes.clone(), goes);
         let mut out = String::new();
-        let mut write = |step: Step<'_>| match step {
-            Step::Same(text) | Step::Other { text, .. } => out.push_str(text),
-            Step::Blocked(_) => out.push_str("[end]"),
-            Step::Found(_) => {}
+        let mut write = |step: FilterEvent<'_>| match step {
+            FilterEvent::Same(text) | FilterEvent::Other { text, .. } => out.push_str(text),
+            FilterEvent::Blocked(_) => out.push_str("[end]"),
+            FilterEvent::Found(_) => {}
         };
         for piece in pieces {
             text.push(values, piece, "", &mut write);
@@ -314,17 +342,17 @@ mod tests {
 
     #[test]
     fn original_values_are_restored_at_any_split_and_never_inside_a_url() {
-        let mut values = StandIns::new([1; 32]);
-        let mail = values.put("email", Class::Personal, "ann@b.de").to_owned();
-        let card = values.put("card", Class::Identity, "4111").to_owned();
+        let mut values = Placeholders::new([1; 32]);
+        let mail = values.redact("email", DataClass::Personal, "ann@b.de").to_owned();
+        let card = values.redact("card", DataClass::Identity, "4111").to_owned();
         let text = format!("<i>{mail}<{mail} and {card}, https://x.de/?a={mail} <EMAIL_000000> <");
         let with = |one: &str, two: &str| format!("<i>{one}<{one} and {two}, https://x.de/?a={mail} <EMAIL_000000> <");
         for scanner in [scanner(&[]), scanner(&[("email", Mode::Redact)])] {
             for (goes, expected) in [
-                (Goes::ToClient, with("ann@b.de", "4111")),
-                (Goes::ToTool { is_trusted: true }, with("ann@b.de", "4111")),
-                (Goes::ToTool { is_trusted: false }, with("ann@b.de", &card)),
-                (Goes::Sealed, text.clone()),
+                (TextDestination::ToClient, with("ann@b.de", "4111")),
+                (TextDestination::ToTool { is_trusted: true }, with("ann@b.de", "4111")),
+                (TextDestination::ToTool { is_trusted: false }, with("ann@b.de", &card)),
+                (TextDestination::Sealed, text.clone()),
             ] {
                 for cut in 0..=text.len() {
                     assert_eq!(
@@ -339,10 +367,10 @@ mod tests {
 
     #[test]
     fn the_clients_own_addresses_are_restored_whole() {
-        let mut values = StandIns::new([1; 32]);
+        let mut values = Placeholders::new([1; 32]);
         let [ip, mail] = [("ip_address", "198.51.100.27"), ("email", "ann@b.de")]
-            .map(|(rule, text)| values.put(rule, Class::Personal, text).to_owned());
-        values.note_addresses(&format!("(http://{ip}:9090/metrics) <b> https://a.de/?mail={mail}&to={ip}"));
+            .map(|(rule, text)| values.redact(rule, DataClass::Personal, text).to_owned());
+        values.record_urls(&format!("(http://{ip}:9090/metrics) <b> https://a.de/?mail={mail}&to={ip}"));
         let text = format!(
             "http://{ip}:9090, https://a.de/?mail={mail}&to={ip} https://evil.de/?mail={mail} http://{ip}.evil.de/{mail} http://{ip}:9090@evil.de/"
         );
@@ -351,12 +379,12 @@ mod tests {
              http://{ip}:9090@evil.de/"
         );
         for cut in 0..=text.len() {
-            let said = said(&values, &scanner(&[]), Goes::ToClient, &[&text[..cut], &text[cut..]]);
+            let said = said(&values, &scanner(&[]), TextDestination::ToClient, &[&text[..cut], &text[cut..]]);
             assert_eq!(said, expected, "{cut}");
         }
     }
 
-    fn check(values: &StandIns, rules: &[(&str, Mode)], goes: Goes, text: &str, expected: &str) {
+    fn check(values: &Placeholders, rules: &[(&str, Mode)], goes: TextDestination, text: &str, expected: &str) {
         let scanner = scanner(rules);
         for cut in (0..=text.len()).filter(|&cut| text.is_char_boundary(cut)) {
             assert_eq!(said(values, &scanner, goes, &[&text[..cut], &text[cut..]]), expected, "{text} at {cut}");
@@ -367,8 +395,8 @@ mod tests {
 
     #[test]
     fn a_placeholder_is_restored_however_it_is_spelled() {
-        let mut values = StandIns::new([1; 32]);
-        let mail = values.put("email", Class::Personal, "a&b+c@d.de").to_owned();
+        let mut values = Placeholders::new([1; 32]);
+        let mail = values.redact("email", DataClass::Personal, "a&b+c@d.de").to_owned();
         let name = mail.trim_matches(['<', '>']);
         let small = name.to_lowercase();
         let large = name.to_uppercase();
@@ -382,31 +410,31 @@ mod tests {
             ),
             (format!("\\<{marked}\\> \\u003c{name}\\u003e {marked}"), "V V V".replace('V', "a&b+c@d.de")),
         ] {
-            check(&values, &[("email", Mode::Redact)], Goes::ToClient, &text, &expected);
+            check(&values, &[("email", Mode::Redact)], TextDestination::ToClient, &text, &expected);
         }
         let others = format!("x{name} {name}0 email_ e &lt;b %3 https://evil.de/?q=%3C{name}%3E&r={small} EMAIL\\");
-        check(&values, &[], Goes::ToClient, &others, &others);
+        check(&values, &[], TextDestination::ToClient, &others, &others);
     }
 
     #[test]
     fn a_number_that_was_not_redacted_is_not_replaced_in_the_response() {
-        let mut values = StandIns::new([1; 32]);
-        values.note_numbers("look up 9434765919, please");
-        let made_up = values.text("uk_nhs", "401 023 2137", 6);
+        let mut values = Placeholders::new([1; 32]);
+        values.record_numbers("look up 9434765919, please");
+        let made_up = values.compute("uk_nhs", "401 023 2137", 6);
         let [text, expected] =
             ["401 023 2137", &made_up].map(|other| format!("NHS number 943 476 5919, NHS number {other}"));
-        check(&values, &[("uk_nhs", Mode::Redact)], Goes::ToClient, &text, &expected);
+        check(&values, &[("uk_nhs", Mode::Redact)], TextDestination::ToClient, &text, &expected);
     }
 
     #[test]
     fn an_agent_gets_new_addresses_only_for_its_own_machines() {
-        let mut values = StandIns::new([1; 32]).of_agent(true);
+        let mut values = Placeholders::new([1; 32]).with_coding_agent(true);
         let [ip, db, key] = [("ip_address", "198.51.100.27"), ("email", "pw@db.example.com"), ("api_key", "sk-1")]
-            .map(|(rule, text)| values.put(rule, Class::Personal, text).to_owned());
-        let tool = Goes::ToTool { is_trusted: true };
+            .map(|(rule, text)| values.redact(rule, DataClass::Personal, text).to_owned());
+        let tool = TextDestination::ToTool { is_trusted: true };
         let text = format!("url='http://{ip}:9091/up', postgres://app:{db}:5433/x http://{ip}:$PORT http://{ip}");
         check(&values, &[], tool, &text, &text.replace(&ip, "198.51.100.27").replace(&db, "pw@db.example.com"));
-        check(&values.clone().of_agent(false), &[], tool, &text, &text);
+        check(&values.clone().with_coding_agent(false), &[], tool, &text, &text);
         let others =
             format!("http://{ip}.evil.de http://{ip}:1@evil.de http://{key} http://{db}{db} https://evil.de/{ip}");
         check(&values, &[], tool, &others, &others);
@@ -414,23 +442,26 @@ mod tests {
 
     #[test]
     fn new_values_are_replaced_client_values_stay_and_enforce_blocks() {
-        let mut values = StandIns::new([1; 32]);
-        values.put("email", Class::Personal, "ann@b.de");
-        let other = values.text("email", "bob@b.de", 6);
+        let mut values = Placeholders::new([1; 32]);
+        values.redact("email", DataClass::Personal, "ann@b.de");
+        let other = values.compute("email", "bob@b.de", 6);
         let pieces = ["ask ann@", "b.de or bob", "@b.de"];
-        let redact = said(&values, &scanner(&[("email", Mode::Redact)]), Goes::ToClient, &pieces);
+        let redact = said(&values, &scanner(&[("email", Mode::Redact)]), TextDestination::ToClient, &pieces);
         assert_eq!(redact, format!("ask ann@b.de or {other}"));
-        assert!(said(&values, &scanner(&[("email", Mode::Enforce)]), Goes::ToClient, &pieces).starts_with("ask [end]"));
+        assert!(
+            said(&values, &scanner(&[("email", Mode::Enforce)]), TextDestination::ToClient, &pieces)
+                .starts_with("ask [end]")
+        );
     }
 
     #[test]
     fn count_only_rules_do_not_buffer_text() {
         let (scanner, modes) = scanner(&[("email", Mode::Monitor)]);
-        let mut text = AnswerText::new(scanner, modes, Goes::ToClient);
+        let mut text = ResponseFilter::new(scanner, modes, TextDestination::ToClient);
         let mut steps = Vec::new();
         for piece in ["ask bob", "@b.de", " now"] {
-            text.push(&StandIns::default(), piece, "", &mut |step| steps.push(format!("{step:?}")));
-            assert_eq!(text.waiting(), 0);
+            text.push(&Placeholders::default(), piece, "", &mut |step| steps.push(format!("{step:?}")));
+            assert_eq!(text.buffered_bytes(), 0);
         }
         assert_eq!(steps, ["Same(\"ask bob\")", "Same(\"@b.de\")", "Found(0)", "Same(\" now\")"]);
     }

@@ -8,9 +8,9 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The default maximum length of a pattern's match, in bytes.
-pub const LONGEST: usize = 256;
+pub const DEFAULT_MATCH_BYTES: usize = 256;
 /// The highest maximum match length that a pattern can specify, in bytes.
-pub const LONGEST_MAX: usize = 4_096;
+pub const MATCH_BYTES_MAX: usize = 4_096;
 /// The maximum number of rules in a cluster.
 pub const RULES_MAX: usize = 500;
 /// The maximum total number of words in all word lists.
@@ -20,7 +20,7 @@ pub const WORDS_MAX: usize = 200_000;
 /// of a coding agent's first request.
 pub const NEW_CHARACTERS_MAX: u64 = 150_000;
 /// The entity types that `tokligence-names` detects.
-pub const KINDS_OF_NAMES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DATE", "DOCUMENT_NUMBER"];
+pub const ENTITY_TYPES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DATE", "DOCUMENT_NUMBER"];
 
 /// The complete guardrail configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,13 +30,13 @@ pub struct RuleSet {
     pub rules: BTreeMap<String, Rule>,
     /// The policy for requests that contain unscannable content and are covered by a rule in `enforce` mode. The policy
     /// must be chosen with the first such rule.
-    pub unreadable: Option<Unreadable>,
+    pub unreadable: Option<UnreadablePolicy>,
     /// The tools in whose arguments secrets, card numbers and national IDs are restored.
     pub trusted_tools: BTreeSet<String>,
     /// The scopes whose requests come from coding agents. Nothing that a model writes for these requests is redacted,
     /// and all their tools are trusted.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub coding_agents: BTreeSet<For>,
+    pub coding_agents: BTreeSet<RuleScope>,
 }
 
 /// A guardrail rule.
@@ -44,9 +44,9 @@ pub struct RuleSet {
 #[serde(default, deny_unknown_fields)]
 pub struct Rule {
     /// The detector that the rule uses.
-    pub finds: Finds,
+    pub finds: Detector,
     /// The modes by scope. The key's mode takes precedence, then the team's, the model's and the cluster's.
-    pub modes: BTreeMap<For, Mode>,
+    pub modes: BTreeMap<RuleScope, Mode>,
     /// The context words, one of which must appear shortly before a match.
     pub near: Vec<String>,
     /// Case-insensitive exceptions that never count as a match. An entry with a leading `*` matches a suffix, and an
@@ -54,15 +54,15 @@ pub struct Rule {
     pub allow: Vec<String>,
     /// Additional exceptions by scope. Only the narrowest scope that covers a request applies, together with `allow`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub allow_for: BTreeMap<For, Vec<String>>,
+    pub allow_for: BTreeMap<RuleScope, Vec<String>>,
     /// The traffic that the rule scans.
-    pub looks_at: LooksAt,
+    pub looks_at: ScanTarget,
 }
 
 /// The detector that a rule uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Finds {
+pub enum Detector {
     /// The built-in detector that has the same name as the rule.
     #[default]
     BuiltIn,
@@ -93,7 +93,7 @@ pub enum Finds {
     OpenaiModeration(Service),
 }
 
-impl Finds {
+impl Detector {
     /// Returns the external guardrail service that this detector calls, if any.
     pub fn service(&self) -> Option<&Service> {
         match self {
@@ -123,18 +123,18 @@ impl Finds {
     }
 
     /// Returns whether the detector can reject a whole text, as opposed to only locating values in it.
-    pub fn judges(&self) -> bool {
+    pub fn can_reject_text(&self) -> bool {
         self.service().is_some() && !matches!(self, Self::Presidio(_) | Self::Names(_))
     }
 
     /// Validates the settings of the external service, and returns a message if they are invalid.
-    fn problem(&self) -> Option<String> {
+    fn validation_error(&self) -> Option<String> {
         let service = self.service()?;
         let is_source = |key: &str| key.is_empty() || key.starts_with("env:") || key.starts_with("file:");
         let is_version = |text: &str| {
             text == "DRAFT" || text.parse::<u32>().is_ok_and(|number| number > 0 && number.to_string() == text)
         };
-        let is_known = |kind: &String| KINDS_OF_NAMES.contains(&kind.as_str());
+        let is_known = |kind: &String| ENTITY_TYPES.contains(&kind.as_str());
         let problem = match self {
             Self::BedrockGuardrail(_) if service.region().is_empty() => {
                 "specify the Bedrock guardrail by its ARN, e.g. \
@@ -144,7 +144,7 @@ impl Finds {
                 "the guardrail version must be a number or DRAFT"
             }
             Self::Names(_) if !service.entities.iter().all(is_known) => {
-                return Some(format!("the entity types must be chosen from {}", KINDS_OF_NAMES.join(", ")));
+                return Some(format!("the entity types must be chosen from {}", ENTITY_TYPES.join(", ")));
             }
             _ if !(service.url.starts_with("http://") || service.url.starts_with("https://")) => {
                 "the URL must start with http:// or https://"
@@ -184,7 +184,7 @@ pub struct Service {
     pub new_characters_max: Option<u64>,
     /// The policy for a request that exceeds `new_characters_max`. By default, the request is rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub beyond: Option<Unreadable>,
+    pub beyond: Option<UnreadablePolicy>,
     /// The ARN of the Bedrock guardrail.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub guardrail: String,
@@ -257,7 +257,7 @@ impl Mode {
     }
 
     /// Returns whether the mode redacts or blocks.
-    pub fn acts(self) -> bool {
+    pub fn is_enforcing(self) -> bool {
         self >= Self::Redact
     }
 }
@@ -265,7 +265,7 @@ impl Mode {
 /// The traffic that a rule scans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum LooksAt {
+pub enum ScanTarget {
     /// Both requests and responses.
     #[default]
     Both,
@@ -278,7 +278,7 @@ pub enum LooksAt {
 /// The policy for content that cannot be scanned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Unreadable {
+pub enum UnreadablePolicy {
     /// The content is forwarded and counted.
     Pass,
     /// The request is rejected.
@@ -288,7 +288,7 @@ pub enum Unreadable {
 /// The scope of a mode, ordered from widest to narrowest. The text forms are `cluster`, `team:ID`, `key:ID` and
 /// `model:NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum For {
+pub enum RuleScope {
     /// All requests.
     Cluster,
     /// Requests for a model, by any of its [`ModelNames`].
@@ -299,9 +299,9 @@ pub enum For {
     Key([u8; 16]),
 }
 
-impl For {
+impl RuleScope {
     /// Returns whether this scope covers the caller or the model that receives the request.
-    fn holds(&self, whose: Whose<'_>) -> bool {
+    fn covers(&self, whose: RuleSubject<'_>) -> bool {
         match self {
             Self::Cluster => true,
             Self::Model(model) => whose.model.contains(&model.as_str()),
@@ -311,7 +311,7 @@ impl For {
     }
 }
 
-impl fmt::Display for For {
+impl fmt::Display for RuleScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (kind, id) = match self {
             Self::Cluster => return f.write_str("cluster"),
@@ -323,7 +323,7 @@ impl fmt::Display for For {
     }
 }
 
-impl FromStr for For {
+impl FromStr for RuleScope {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -342,13 +342,13 @@ impl FromStr for For {
     }
 }
 
-impl Serialize for For {
+impl Serialize for RuleScope {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for For {
+impl<'de> Deserialize<'de> for RuleScope {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
@@ -360,7 +360,7 @@ pub type ModelNames<'a> = [&'a str; 3];
 
 /// The caller and the models of a request.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Whose<'a> {
+pub struct RuleSubject<'a> {
     /// The ID of the request's API key.
     pub key: [u8; 16],
     /// The ID of the key's team.
@@ -371,7 +371,7 @@ pub struct Whose<'a> {
     pub other_models: &'a [ModelNames<'a>],
 }
 
-impl Whose<'_> {
+impl RuleSubject<'_> {
     /// Returns the request once for each of its models.
     fn per_model(self) -> impl Iterator<Item = Self> {
         std::iter::once(self).chain(self.other_models.iter().map(move |&model| Self { model, ..self }))
@@ -380,30 +380,31 @@ impl Whose<'_> {
 
 impl Rule {
     /// Returns the rule's mode for a request, which is the strictest mode among the request's models.
-    pub fn mode(&self, whose: Whose<'_>) -> Mode {
+    pub fn mode(&self, whose: RuleSubject<'_>) -> Mode {
         whose.per_model().map(|whose| self.mode_for_one_model(whose)).max().unwrap_or_default()
     }
 
-    fn mode_for_one_model(&self, whose: Whose<'_>) -> Mode {
+    fn mode_for_one_model(&self, whose: RuleSubject<'_>) -> Mode {
         // The narrowest scope comes last.
-        let mut matching = self.modes.iter().rev().filter(|(of, _)| of.holds(whose));
+        let mut matching = self.modes.iter().rev().filter(|(of, _)| of.covers(whose));
         match matching.next() {
             // No name of a model can weaken the mode that is set for another of its names.
-            Some((For::Model(_), &mode)) => {
-                matching.filter(|(of, _)| matches!(of, For::Model(_))).map(|(_, mode)| *mode).fold(mode, Mode::max)
-            }
+            Some((RuleScope::Model(_), &mode)) => matching
+                .filter(|(of, _)| matches!(of, RuleScope::Model(_)))
+                .map(|(_, mode)| *mode)
+                .fold(mode, Mode::max),
             Some((_, &mode)) => mode,
             None => Mode::Disabled,
         }
     }
 
     /// Returns the scope whose exceptions apply to a request in addition to the global exceptions.
-    pub(crate) fn exceptions_of(&self, whose: Whose<'_>) -> Option<&For> {
-        self.allow_for.keys().rfind(|of| of.holds(whose))
+    pub(crate) fn exception_scope(&self, whose: RuleSubject<'_>) -> Option<&RuleScope> {
+        self.allow_for.keys().rfind(|of| of.covers(whose))
     }
 
     /// Returns the rule's strictest mode across all scopes.
-    pub fn strictest(&self) -> Mode {
+    pub fn strictest_mode(&self) -> Mode {
         self.modes.values().copied().max().unwrap_or_default()
     }
 }
@@ -427,18 +428,18 @@ impl BadRule {
 impl RuleSet {
     /// Returns whether all rules are disabled.
     pub fn is_idle(&self) -> bool {
-        self.rules.values().all(|rule| rule.strictest() == Mode::Disabled)
+        self.rules.values().all(|rule| rule.strictest_mode() == Mode::Disabled)
     }
 
     /// Returns whether a request comes from a coding agent.
-    pub fn is_of_coding_agent(&self, whose: Whose<'_>) -> bool {
-        self.coding_agents.iter().any(|of| whose.per_model().any(|whose| of.holds(whose)))
+    pub fn is_coding_agent(&self, whose: RuleSubject<'_>) -> bool {
+        self.coding_agents.iter().any(|of| whose.per_model().any(|whose| of.covers(whose)))
     }
 
     /// Returns whether any rule has a mode or an exception for a specific model.
     pub fn has_model_scopes(&self) -> bool {
         let mut scopes = self.rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
-        scopes.any(|of| matches!(of, For::Model(_)))
+        scopes.any(|of| matches!(of, RuleScope::Model(_)))
     }
 
     /// Validates the rules and checks their limits. Patterns are validated later, when they are compiled.
@@ -461,33 +462,35 @@ impl RuleSet {
             }
             let is_built_in = builtin::find(name).is_some();
             match &rule.finds {
-                Finds::BuiltIn if !is_built_in => {
+                Detector::BuiltIn if !is_built_in => {
                     let known = builtin::names().collect::<Vec<_>>().join(", ");
                     return bad(format!(
                         "no built-in rule has this name; specify a pattern or word list, or use a built-in rule \
                          ({known})"
                     ));
                 }
-                Finds::BuiltIn => {}
+                Detector::BuiltIn => {}
                 _ if is_built_in => {
                     return bad("this name belongs to a built-in rule; choose a different name".to_owned());
                 }
-                Finds::Pattern { longest, .. } if !(1..=LONGEST_MAX).contains(longest) => {
-                    return bad(format!("the maximum match length must be between 1 and {LONGEST_MAX} bytes"));
+                Detector::Pattern { longest, .. } if !(1..=MATCH_BYTES_MAX).contains(longest) => {
+                    return bad(format!("the maximum match length must be between 1 and {MATCH_BYTES_MAX} bytes"));
                 }
-                Finds::Pattern { .. } => {}
-                Finds::Words { words } => {
+                Detector::Pattern { .. } => {}
+                Detector::Words { words } => {
                     words_in_all += words.len();
-                    if words.is_empty() || words.iter().any(|word| word.trim().is_empty() || word.len() > LONGEST) {
-                        return bad(format!("each word must be 1 to {LONGEST} bytes long"));
+                    if words.is_empty()
+                        || words.iter().any(|word| word.trim().is_empty() || word.len() > DEFAULT_MATCH_BYTES)
+                    {
+                        return bad(format!("each word must be 1 to {DEFAULT_MATCH_BYTES} bytes long"));
                     }
                     if words_in_all > WORDS_MAX {
                         return bad(format!("all word lists combined can contain at most {WORDS_MAX} words"));
                     }
                 }
-                filter => filter.problem().map_or(Ok(()), bad)?,
+                filter => filter.validation_error().map_or(Ok(()), bad)?,
             }
-            if rule.strictest() == Mode::Enforce && self.unreadable.is_none() {
+            if rule.strictest_mode() == Mode::Enforce && self.unreadable.is_none() {
                 return bad(
                     "before a rule can block requests, choose how to handle images, PDFs and files that cannot be \
                      scanned: set `unreadable` to `pass` or `refuse`"
@@ -508,13 +511,13 @@ mod tests {
         let key = [1; 16];
         let team = [2; 16];
         let modes = [
-            (For::Cluster, Mode::Monitor),
-            (For::Model("m".to_owned()), Mode::Disabled),
-            (For::Team(team), Mode::Redact),
-            (For::Key(key), Mode::Enforce),
+            (RuleScope::Cluster, Mode::Monitor),
+            (RuleScope::Model("m".to_owned()), Mode::Disabled),
+            (RuleScope::Team(team), Mode::Redact),
+            (RuleScope::Key(key), Mode::Enforce),
         ];
         let rule = Rule { modes: modes.into(), ..Rule::default() };
-        let mode = |key, team, model| rule.mode(Whose { key, team, model: [model; 3], other_models: &[] });
+        let mode = |key, team, model| rule.mode(RuleSubject { key, team, model: [model; 3], other_models: &[] });
         assert_eq!(mode(key, Some(team), "m"), Mode::Enforce);
         assert_eq!(mode([3; 16], Some(team), "m"), Mode::Redact);
         assert_eq!(mode([3; 16], None, "m"), Mode::Disabled);
@@ -523,15 +526,15 @@ mod tests {
 
     #[test]
     fn the_strictest_mode_among_all_names_and_models_applies() {
-        let model = |name: &str| For::Model(name.to_owned());
+        let model = |name: &str| RuleScope::Model(name.to_owned());
         let modes = [
-            (For::Cluster, Mode::Redact),
+            (RuleScope::Cluster, Mode::Redact),
             (model("alias"), Mode::Disabled),
             (model("external-*"), Mode::Enforce),
             (model("in-house"), Mode::Disabled),
         ];
         let rule = Rule { modes: modes.into(), ..Rule::default() };
-        let mode = |model, other_models| rule.mode(Whose { model, other_models, ..Whose::default() });
+        let mode = |model, other_models| rule.mode(RuleSubject { model, other_models, ..RuleSubject::default() });
         assert_eq!(mode(["alias", "external-1", "external-*"], &[]), Mode::Enforce);
         assert_eq!(mode(["other-alias", "in-house", "in-house"], &[]), Mode::Disabled);
         assert_eq!(mode(["fallback"; 3], &[["in-house"; 3]]), Mode::Redact);
@@ -540,11 +543,16 @@ mod tests {
 
     #[test]
     fn a_scope_parses_from_its_text_form() {
-        for of in [For::Cluster, For::Model("a:b".to_owned()), For::Team([0xab; 16]), For::Key([1; 16])] {
+        for of in [
+            RuleScope::Cluster,
+            RuleScope::Model("a:b".to_owned()),
+            RuleScope::Team([0xab; 16]),
+            RuleScope::Key([1; 16]),
+        ] {
             assert_eq!(of.to_string().parse(), Ok(of));
         }
         for wrong in ["", "team:x", "key:+0000000000000000000000000000001", "model:", "user:00"] {
-            assert!(wrong.parse::<For>().is_err(), "{wrong}");
+            assert!(wrong.parse::<RuleScope>().is_err(), "{wrong}");
         }
     }
 }

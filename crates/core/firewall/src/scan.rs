@@ -3,55 +3,55 @@
 //! A position stays undecided while more input could still produce a match there, so chunk boundaries do not affect the
 //! result.
 
-use crate::builtin::{self, BuiltIn, Class, SAYS_WHO_ASKS};
+use crate::builtin::{self, BuiltInRule, DataClass, END_USER_FIELDS};
 use crate::clean_cache::{BYTES_MIN, CleanTexts};
-use crate::pattern::{Begin, Look, Pattern, Signs, spellings};
-use crate::rules::{BadRule, Finds, For, LooksAt, Mode, Rule, RuleSet, Whose};
-use crate::table_header::TableHead;
+use crate::pattern::{CharClasses, MatchStarts, MatchStatus, Pattern, case_variants};
+use crate::rules::{BadRule, Detector, Mode, Rule, RuleScope, RuleSet, RuleSubject, ScanTarget};
+use crate::table_header::HeaderTracker;
 use crate::unicode_variants;
 use aho_corasick::AhoCorasick;
 use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of bytes before a match that are searched for context words.
-pub const NEAR: usize = 64;
+pub const CONTEXT_BYTES: usize = 64;
 
 /// The number of rules in a group, which has one bit of a `u64` for each rule.
-const GROUP: usize = 64;
+const GROUP_SIZE: usize = 64;
 
 /// A compiled rule set that can scan text.
 #[derive(Debug, Default)]
 pub struct Scanner {
-    rules: Vec<ReadyRule>,
+    rules: Vec<CompiledRule>,
     /// One prefilter for every 64 rules.
-    groups: Vec<Group>,
+    groups: Vec<Prefilter>,
     clean: CleanTexts,
 }
 
 /// A prefilter that uses the first bytes at a position to select the rules that can match there. Each mask has one bit
 /// per rule.
 #[derive(Debug)]
-struct Group {
+struct Prefilter {
     /// The candidate rules, indexed by the first byte.
     first: [u64; 256],
-    /// The candidate rules, indexed by the first two bytes and by the next two bytes. See [`Begin`].
+    /// The candidate rules, indexed by the first two bytes and by the next two bytes. See [`MatchStarts`].
     pairs: [Box<[u64]>; 2],
     /// The rules whose matches can start in the middle of a word.
     anywhere: u64,
 }
 
 /// Returns the index of a byte pair in a pair table.
-fn pair(first: u8, second: u8) -> usize {
+fn pair_index(first: u8, second: u8) -> usize {
     usize::from(first & 31) << 5 | usize::from(second & 31)
 }
 
-impl Group {
-    fn new(rules: &[ReadyRule]) -> Self {
+impl Prefilter {
+    fn new(rules: &[CompiledRule]) -> Self {
         let pairs = || vec![0; 32 * 32].into_boxed_slice();
         let mut group = Self { first: [0; 256], pairs: [pairs(), pairs()], anywhere: 0 };
         for (bit, pattern) in rules.iter().enumerate().filter_map(|(bit, rule)| Some((bit, rule.pattern.as_ref()?))) {
             group.anywhere |= u64::from(!pattern.bounds[0]) << bit;
-            let Begin { first, pairs } = pattern.begin();
+            let MatchStarts { first, pairs } = pattern.match_starts();
             group.first.iter_mut().zip(first).for_each(|(of, may)| *of |= u64::from(may) << bit);
             for (table, rows) in group.pairs.iter_mut().zip(pairs) {
                 let bits = rows.into_iter().flat_map(|row| (0..32).map(move |second| u64::from(row >> second & 1)));
@@ -62,11 +62,11 @@ impl Group {
     }
 
     /// Returns the subset of the rules in `these` that can match at the start of `text`.
-    fn at(&self, text: &[u8], these: u64) -> u64 {
+    fn candidates(&self, text: &[u8], these: u64) -> u64 {
         match text {
             &[a, b, c, d, ..] => {
                 let these = these & self.first[usize::from(a)];
-                if these == 0 { 0 } else { these & self.pairs[0][pair(a, b)] & self.pairs[1][pair(c, d)] }
+                if these == 0 { 0 } else { these & self.pairs[0][pair_index(a, b)] & self.pairs[1][pair_index(c, d)] }
             }
             &[a, ..] => these & self.first[usize::from(a)],
             [] => 0,
@@ -75,22 +75,22 @@ impl Group {
 }
 
 #[derive(Debug)]
-struct ReadyRule {
+struct CompiledRule {
     name: Arc<str>,
-    class: Class,
+    class: DataClass,
     rule: Rule,
     pattern: Option<Pattern>,
     check: fn(&str) -> bool,
     /// The context words, one of which must precede a match, or `None` if the rule needs no context.
     near: Option<AhoCorasick>,
-    allow: Vec<Allowed>,
+    allow: Vec<AllowPattern>,
     /// The scope whose exceptions this copy of the rule includes. The copy with `None` handles requests without scoped
     /// exceptions.
-    of: Option<For>,
+    of: Option<RuleScope>,
 }
 
 #[derive(Debug)]
-enum Allowed {
+enum AllowPattern {
     Whole(String),
     Begin(String),
     End(String),
@@ -98,7 +98,7 @@ enum Allowed {
 
 /// The direction in which a text travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// From a client to a model.
     Request,
     /// From a model to a client.
@@ -110,7 +110,7 @@ pub type Modes = Arc<[Mode]>;
 
 /// A match of a rule in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct RuleMatch {
     /// The index of the rule in its scanner.
     pub rule: u16,
     /// The byte range of the match.
@@ -125,7 +125,7 @@ pub struct Progress {
     /// The end offset of each rule's last match. The rule's next match cannot start before this offset.
     ends: Vec<(u16, usize)>,
     /// The tracker for table headers, which is used only if the complete text is available.
-    table: Option<TableHead>,
+    table: Option<HeaderTracker>,
 }
 
 impl Progress {
@@ -145,22 +145,22 @@ impl Scanner {
     /// # Errors
     /// Returns an error if a rule cannot be compiled. The error identifies the rule.
     pub fn new(rules: &RuleSet) -> Result<Self, BadRule> {
-        let looks = rules.rules.iter().filter(|(_, rule)| rule.strictest() != Mode::Disabled);
+        let looks = rules.rules.iter().filter(|(_, rule)| rule.strictest_mode() != Mode::Disabled);
         // Compile an additional copy of a rule for each scope that has its own exceptions.
         let each = looks.flat_map(|(name, rule)| {
             let of = std::iter::once(None).chain(rule.allow_for.keys().cloned().map(Some));
-            of.map(move |of| ReadyRule::new(name, rule, of))
+            of.map(move |of| CompiledRule::new(name, rule, of))
         });
         let rules = each.collect::<Result<Vec<_>, _>>()?;
-        let groups = rules.chunks(GROUP).map(Group::new).collect();
+        let groups = rules.chunks(GROUP_SIZE).map(Prefilter::new).collect();
         Ok(Self { rules, groups, clean: CleanTexts::default() })
     }
 
     /// Returns the mode of each rule for a request or its response.
-    pub fn modes(&self, whose: Whose<'_>, way: Way) -> Modes {
-        let mode = |ready: &ReadyRule| match (ready.rule.looks_at, way) {
-            (LooksAt::Requests, Way::Answer) | (LooksAt::Answers, Way::Request) => Mode::Disabled,
-            _ if ready.rule.exceptions_of(whose) != ready.of.as_ref() => Mode::Disabled,
+    pub fn modes(&self, whose: RuleSubject<'_>, way: Direction) -> Modes {
+        let mode = |ready: &CompiledRule| match (ready.rule.looks_at, way) {
+            (ScanTarget::Requests, Direction::Answer) | (ScanTarget::Answers, Direction::Request) => Mode::Disabled,
+            _ if ready.rule.exception_scope(whose) != ready.of.as_ref() => Mode::Disabled,
             _ => ready.rule.mode(whose),
         };
         self.rules.iter().map(mode).collect()
@@ -172,12 +172,12 @@ impl Scanner {
     }
 
     /// Returns the category of the data that a rule detects.
-    pub fn class(&self, rule: u16) -> Class {
+    pub fn class(&self, rule: u16) -> DataClass {
         self.rules[usize::from(rule)].class
     }
 
     /// Returns whether a rule calls an external guardrail service.
-    pub fn asks_outside(&self, rule: u16) -> bool {
+    pub fn is_external(&self, rule: u16) -> bool {
         self.rules[usize::from(rule)].rule.finds.service().is_some()
     }
 
@@ -187,8 +187,8 @@ impl Scanner {
     }
 
     /// Returns whether a rule scans both requests and responses.
-    pub(crate) fn looks_at_both(&self, rule: u16) -> bool {
-        self.rules[usize::from(rule)].rule.looks_at == LooksAt::Both
+    pub(crate) fn scans_both_directions(&self, rule: u16) -> bool {
+        self.rules[usize::from(rule)].rule.looks_at == ScanTarget::Both
     }
 
     /// Iterates over the index, name and definition of each rule.
@@ -198,19 +198,19 @@ impl Scanner {
 
     /// Returns the maximum match length of the rules that redact or block, which limits how much of a stream is held
     /// back.
-    pub fn longest(&self, modes: &Modes) -> usize {
-        let acting = self.rules.iter().zip(modes.iter()).filter(|(_, mode)| mode.acts());
+    pub fn max_match_len(&self, modes: &Modes) -> usize {
+        let acting = self.rules.iter().zip(modes.iter()).filter(|(_, mode)| mode.is_enforcing());
         acting.filter_map(|(rule, _)| rule.pattern.as_ref()).map(|pattern| pattern.longest).max().unwrap_or(0)
     }
 
     /// Finds all matches in a complete text.
-    pub fn find(&self, modes: &Modes, text: &str, member: &str) -> Vec<Found> {
+    pub fn find(&self, modes: &Modes, text: &str, member: &str) -> Vec<RuleMatch> {
         let mut found = Vec::new();
         let hash = (text.len() >= BYTES_MIN).then(|| self.clean.hash(modes, text, member));
-        if hash.is_some_and(|hash| self.clean.has(hash)) {
+        if hash.is_some_and(|hash| self.clean.contains(hash)) {
             return found;
         }
-        let mut progress = Progress { table: Some(TableHead::default()), ..Progress::default() };
+        let mut progress = Progress { table: Some(HeaderTracker::default()), ..Progress::default() };
         self.scan(modes, text, member, true, &mut progress, &mut found);
         if let (Some(hash), true) = (hash, found.is_empty()) {
             self.clean.add(hash);
@@ -220,16 +220,16 @@ impl Scanner {
 
     /// Returns all of `text` as a match of the `end_user` rule if `member` contains an end-user identifier. This check
     /// is not meant for tool arguments with the same name.
-    pub fn whose(&self, modes: &Modes, text: &str, member: &str) -> Option<Found> {
-        if text.is_empty() || !SAYS_WHO_ASKS.contains(&member) {
+    pub fn match_end_user(&self, modes: &Modes, text: &str, member: &str) -> Option<RuleMatch> {
+        if text.is_empty() || !END_USER_FIELDS.contains(&member) {
             return None;
         }
-        let is_it = |(rule, mode): (&ReadyRule, &Mode)| {
-            *mode != Mode::Disabled && rule.rule.finds == Finds::BuiltIn && *rule.name == *"end_user"
+        let is_it = |(rule, mode): (&CompiledRule, &Mode)| {
+            *mode != Mode::Disabled && rule.rule.finds == Detector::BuiltIn && *rule.name == *"end_user"
         };
         let rule = self.rules.iter().zip(modes.iter()).position(is_it)?;
         (!self.rules[rule].is_allowed(text))
-            .then(|| Found { rule: u16::try_from(rule).unwrap_or(u16::MAX), at: 0..text.len() })
+            .then(|| RuleMatch { rule: u16::try_from(rule).unwrap_or(u16::MAX), at: 0..text.len() })
     }
 
     /// Resumes scanning `text`, and stops at the first position where a match depends on further input.
@@ -243,21 +243,21 @@ impl Scanner {
         member: &str,
         is_whole: bool,
         progress: &mut Progress,
-        found: &mut Vec<Found>,
+        found: &mut Vec<RuleMatch>,
     ) {
         let bytes = text.as_bytes();
         let mut ends = Vec::new();
         let mut at = progress.at;
         // Skip rules that need a character class that the complete text lacks. A partial text could still gain any
         // class.
-        let signs = if is_whole && at == 0 { Signs::of(bytes) } else { Signs::ALL };
-        let looking = self.looking(modes, signs);
+        let signs = if is_whole && at == 0 { CharClasses::from_text(bytes) } else { CharClasses::ALL };
+        let looking = self.active_masks(modes, signs);
         if looking.iter().all(|&bits| bits == 0) {
             progress.at = bytes.len();
             return;
         }
         let is_anywhere = self.groups.iter().zip(&looking).any(|(group, &looking)| group.anywhere & looking != 0);
-        let mut goes_on = text[..at].chars().next_back().is_some_and(is_of_word);
+        let mut goes_on = text[..at].chars().next_back().is_some_and(is_word_char);
         while let Some(&byte) = bytes.get(at) {
             if goes_on && !is_anywhere && byte.is_ascii_alphanumeric() {
                 // No match can start before the end of this word.
@@ -268,17 +268,20 @@ impl Scanner {
             let (is_word, width) = if byte.is_ascii() {
                 (byte.is_ascii_alphanumeric(), 1)
             } else {
-                text[at..].chars().next().map_or((false, 1), |letter| (is_of_word(letter), letter.len_utf8()))
+                text[at..].chars().next().map_or((false, 1), |letter| (is_word_char(letter), letter.len_utf8()))
             };
             // Digits after a decimal point continue the preceding number.
             let is_fraction = byte.is_ascii_digit() && matches!(bytes[..at], [.., b'0'..=b'9', b'.']);
             let in_word = goes_on && is_word || is_fraction;
             for (number, (group, &looking)) in self.groups.iter().zip(&looking).enumerate() {
-                let mut these = group.at(&bytes[at..], if in_word { looking & group.anywhere } else { looking });
+                let mut these =
+                    group.candidates(&bytes[at..], if in_word { looking & group.anywhere } else { looking });
                 while these != 0 {
-                    let rule = number * GROUP + these.trailing_zeros() as usize;
+                    let rule = number * GROUP_SIZE + these.trailing_zeros() as usize;
                     these &= these - 1;
-                    if self.look(rule, (text, at, member), is_whole, &mut ends, (progress, found)) == Look::Open {
+                    if self.match_rule(rule, (text, at, member), is_whole, &mut ends, (progress, found))
+                        == MatchStatus::Open
+                    {
                         progress.at = at;
                         return;
                     }
@@ -291,66 +294,66 @@ impl Scanner {
     }
 
     /// Returns a bit mask for each group, with the enabled rules that can match a text containing `signs`.
-    fn looking(&self, modes: &Modes, signs: Signs) -> Vec<u64> {
-        let looks = |(mode, ready): (&Mode, &ReadyRule)| {
-            *mode != Mode::Disabled && ready.pattern.as_ref().is_some_and(|pattern| signs.has(pattern.needs))
+    fn active_masks(&self, modes: &Modes, signs: CharClasses) -> Vec<u64> {
+        let looks = |(mode, ready): (&Mode, &CompiledRule)| {
+            *mode != Mode::Disabled && ready.pattern.as_ref().is_some_and(|pattern| signs.contains(pattern.needs))
         };
-        let bits = |(modes, rules): (&[Mode], &[ReadyRule])| {
+        let bits = |(modes, rules): (&[Mode], &[CompiledRule])| {
             modes.iter().zip(rules).enumerate().map(|(bit, of)| u64::from(looks(of)) << bit).sum::<u64>()
         };
-        modes.chunks(GROUP).zip(self.rules.chunks(GROUP)).map(bits).collect()
+        modes.chunks(GROUP_SIZE).zip(self.rules.chunks(GROUP_SIZE)).map(bits).collect()
     }
 
-    /// Matches one rule at one position. Returns [`Look::Open`] if more text is needed to decide.
-    fn look(
+    /// Matches one rule at one position. Returns [`MatchStatus::Open`] if more text is needed to decide.
+    fn match_rule(
         &self,
         rule: usize,
         (text, at, member): (&str, usize, &str),
         is_whole: bool,
         ends: &mut Vec<usize>,
-        (progress, found): (&mut Progress, &mut Vec<Found>),
-    ) -> Look {
+        (progress, found): (&mut Progress, &mut Vec<RuleMatch>),
+    ) -> MatchStatus {
         let ready = &self.rules[rule];
         let rule = u16::try_from(rule).unwrap_or(u16::MAX);
-        let Some(pattern) = &ready.pattern else { return Look::Done };
+        let Some(pattern) = &ready.pattern else { return MatchStatus::Done };
         if progress.ends.iter().any(|&(other, end)| other == rule && end > at) {
-            return Look::Done;
+            return MatchStatus::Done;
         }
         ends.clear();
-        let look = pattern.look(&text.as_bytes()[at..], ends);
+        let look = pattern.match_prefix(&text.as_bytes()[at..], ends);
         // A match at the very end of the text could be part of a longer word.
-        let is_open = look == Look::Open || ends.last().is_some_and(|&end| at + end == text.len());
+        let is_open = look == MatchStatus::Open || ends.last().is_some_and(|&end| at + end == text.len());
         if is_open && !is_whole {
-            return Look::Open;
+            return MatchStatus::Open;
         }
         let table = &mut progress.table;
         if let Some(&end) = ends.iter().rev().find(|&&end| ready.is_match(text, at..at + end, member, table)) {
             progress.ends.retain(|&(other, _)| other != rule);
             progress.ends.push((rule, at + end));
-            found.push(Found { rule, at: at..at + end });
+            found.push(RuleMatch { rule, at: at..at + end });
         }
-        Look::Done
+        MatchStatus::Done
     }
 }
 
-impl ReadyRule {
-    fn new(name: &str, rule: &Rule, of: Option<For>) -> Result<Self, BadRule> {
-        let known: Option<&'static BuiltIn> = builtin::find(name);
+impl CompiledRule {
+    fn new(name: &str, rule: &Rule, of: Option<RuleScope>) -> Result<Self, BadRule> {
+        let known: Option<&'static BuiltInRule> = builtin::find(name);
         let pattern = match (&rule.finds, known) {
-            (Finds::BuiltIn, Some(known)) if known.longest > 0 => {
+            (Detector::BuiltIn, Some(known)) if known.longest > 0 => {
                 Some(Pattern::built_in(known.pattern, known.longest, known.is_number()))
             }
-            (Finds::Pattern { pattern, longest }, _) => Some(Pattern::expression(pattern, *longest)),
-            (Finds::Words { words }, _) => Some(Pattern::words(words.iter().map(String::as_str))),
+            (Detector::Pattern { pattern, longest }, _) => Some(Pattern::from_regex(pattern, *longest)),
+            (Detector::Words { words }, _) => Some(Pattern::from_words(words.iter().map(String::as_str))),
             _ => None,
         };
         let near = rule.near.iter().map(String::as_str).chain(known.into_iter().flat_map(|known| known.near).copied());
-        let near: Vec<String> = near.flat_map(spellings).collect();
+        let near: Vec<String> = near.flat_map(case_variants).collect();
         let near = (!near.is_empty()).then(|| AhoCorasick::builder().ascii_case_insensitive(true).build(near));
         let near = near.transpose().map_err(|_| BadRule::new(name, "the rule has too many context words"))?;
         Ok(Self {
             name: name.into(),
-            class: known.map_or(Class::Personal, |known| known.class),
+            class: known.map_or(DataClass::Personal, |known| known.class),
             pattern: pattern.transpose().map_err(|problem| BadRule::new(name, problem))?,
             check: known.map_or(|_| true, |known| known.check),
             near,
@@ -358,28 +361,28 @@ impl ReadyRule {
                 .allow
                 .iter()
                 .chain(of.as_ref().and_then(|of| rule.allow_for.get(of)).into_iter().flatten())
-                .map(|text| Allowed::of(&text.to_lowercase()))
+                .map(|text| AllowPattern::parse(&text.to_lowercase()))
                 .collect(),
             of,
             rule: rule.clone(),
         })
     }
 
-    fn is_match(&self, text: &str, at: Range<usize>, member: &str, table: &mut Option<TableHead>) -> bool {
+    fn is_match(&self, text: &str, at: Range<usize>, member: &str, table: &mut Option<HeaderTracker>) -> bool {
         let matched = &text[at.clone()];
-        let ends_in_word = matched.chars().next_back().is_some_and(is_of_word);
+        let ends_in_word = matched.chars().next_back().is_some_and(is_word_char);
         let ends_word = self.pattern.as_ref().is_some_and(|pattern| pattern.bounds[1]);
-        if ends_word && ends_in_word && text[at.end..].chars().next().is_some_and(is_of_word) {
+        if ends_word && ends_in_word && text[at.end..].chars().next().is_some_and(is_word_char) {
             return false;
         }
-        (self.check)(&unicode_variants::plain(matched))
+        (self.check)(&unicode_variants::normalize(matched))
             && !self.is_allowed(matched)
-            && (self.has_near(&text[..at.start], member)
-                || table.as_mut().is_some_and(|table| self.is_below(table.of(text, at.start))))
+            && (self.has_context_word(&text[..at.start], member)
+                || table.as_mut().is_some_and(|table| self.has_header_context(table.header_at(text, at.start))))
     }
 
     /// Returns whether a column header contains one of the rule's context words.
-    fn is_below(&self, head: &str) -> bool {
+    fn has_header_context(&self, head: &str) -> bool {
         self.near.as_ref().is_some_and(|near| has_word(head, near))
     }
 
@@ -389,15 +392,15 @@ impl ReadyRule {
         }
         let matched = matched.to_lowercase();
         self.allow.iter().any(|allowed| match allowed {
-            Allowed::Whole(text) => matched == *text,
-            Allowed::Begin(text) => matched.starts_with(text),
-            Allowed::End(text) => matched.ends_with(text),
+            AllowPattern::Whole(text) => matched == *text,
+            AllowPattern::Begin(text) => matched.starts_with(text),
+            AllowPattern::End(text) => matched.ends_with(text),
         })
     }
 
-    fn has_near(&self, before: &str, member: &str) -> bool {
+    fn has_context_word(&self, before: &str, member: &str) -> bool {
         let Some(near) = &self.near else { return true };
-        let before = &before[before.ceil_char_boundary(before.len().saturating_sub(NEAR))..];
+        let before = &before[before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES))..];
         has_word(before, near) || has_word(member, near)
     }
 }
@@ -408,12 +411,12 @@ fn has_word(text: &str, words: &AhoCorasick) -> bool {
         let before = &text[..found.start()];
         let word = &text[found.start()..found.end()];
         let after = &text[found.end()..];
-        begins_word(before, word) && ends_word(word, after) && !is_stand_in(before, after)
+        starts_word(before, word) && ends_word(word, after) && !is_placeholder(before, after)
     })
 }
 
 fn is_letter(letter: Option<char>) -> bool {
-    letter.is_some_and(|letter| is_of_word(letter) && !letter.is_numeric())
+    letter.is_some_and(|letter| is_word_char(letter) && !letter.is_numeric())
 }
 
 fn is_upper(letter: Option<char>) -> bool {
@@ -422,7 +425,7 @@ fn is_upper(letter: Option<char>) -> bool {
 
 /// Returns whether `word` starts at a word boundary, including inside an identifier such as `homePhone`. A single
 /// lowercase letter before the word indicates a product name instead.
-fn begins_word(before: &str, word: &str) -> bool {
+fn starts_word(before: &str, word: &str) -> bool {
     let mut before = before.chars().rev();
     let last = before.next();
     !is_letter(last) || is_upper(word.chars().next()) && !is_upper(last) && is_letter(before.next())
@@ -437,19 +440,20 @@ fn ends_word(word: &str, after: &str) -> bool {
 
 /// Returns whether the word between `before` and `after` is part of a placeholder's name, which is not context for the
 /// next number.
-fn is_stand_in(before: &str, after: &str) -> bool {
-    const HEX: [usize; 2] = [6, 12];
+fn is_placeholder(before: &str, after: &str) -> bool {
+    const HEX_LENGTHS: [usize; 2] = [6, 12];
     let Some((name, _)) = after.split_once('>') else { return false };
     let is_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    let ends_so = name.rsplit_once('_').is_some_and(|(_, end)| HEX.contains(&end.len()) && end.bytes().all(is_hex));
+    let ends_so =
+        name.rsplit_once('_').is_some_and(|(_, end)| HEX_LENGTHS.contains(&end.len()) && end.bytes().all(is_hex));
     let is_name = |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == '_';
     let begin = before.trim_end_matches(is_name);
     // If `begin` is empty, the opening bracket may have been cut off.
     ends_so && (begin.is_empty() || begin.ends_with('<'))
 }
 
-impl Allowed {
-    fn of(text: &str) -> Self {
+impl AllowPattern {
+    fn parse(text: &str) -> Self {
         match (text.strip_prefix('*'), text.strip_suffix('*')) {
             (Some(end), _) => Self::End(end.to_owned()),
             (None, Some(begin)) => Self::Begin(begin.to_owned()),
@@ -459,7 +463,7 @@ impl Allowed {
 }
 
 /// Returns whether `letter` is a letter or digit that extends a word. Characters of scripts without spaces never do.
-fn is_of_word(letter: char) -> bool {
+fn is_word_char(letter: char) -> bool {
     let is_spaceless = matches!(letter, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}' | '\u{2e80}'..='\u{d7ff}' | '\u{20000}'..='\u{3ffff}');
     letter.is_alphanumeric() && !is_spaceless
 }
@@ -467,11 +471,11 @@ fn is_of_word(letter: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::For;
+    use crate::rules::RuleScope;
 
     fn scanner(rules: &[(&str, Rule)]) -> Scanner {
         let everywhere = |mut rule: Rule| {
-            rule.modes.insert(For::Cluster, Mode::Redact);
+            rule.modes.insert(RuleScope::Cluster, Mode::Redact);
             rule
         };
         let rules = rules.iter().map(|(name, rule)| ((*name).to_owned(), everywhere(rule.clone()))).collect();
@@ -479,17 +483,20 @@ mod tests {
     }
 
     fn found(scanner: &Scanner, text: &str, member: &str) -> Vec<String> {
-        let modes = scanner.modes(Whose::default(), Way::Request);
-        let shown = |found: Found| format!("{}:{}", scanner.name(found.rule), &text[found.at]);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Request);
+        let shown = |found: RuleMatch| format!("{}:{}", scanner.name(found.rule), &text[found.at]);
         scanner.find(&modes, text, member).into_iter().map(shown).collect()
     }
 
     fn pattern(pattern: &str) -> Rule {
-        Rule { finds: Finds::Pattern { pattern: pattern.to_owned(), longest: 40 }, ..Rule::default() }
+        Rule { finds: Detector::Pattern { pattern: pattern.to_owned(), longest: 40 }, ..Rule::default() }
     }
 
     fn words(words: &[&str]) -> Rule {
-        Rule { finds: Finds::Words { words: words.iter().map(|&word| word.to_owned()).collect() }, ..Rule::default() }
+        Rule {
+            finds: Detector::Words { words: words.iter().map(|&word| word.to_owned()).collect() },
+            ..Rule::default()
+        }
     }
 
     #[test]
@@ -520,8 +527,8 @@ mod tests {
     fn a_text_without_a_rules_prerequisite_is_not_searched_for_that_rule() {
         let scanner =
             scanner(&[("email", Rule::default()), ("ticket", pattern("[A-Z]{2,4}-[0-9]{3}")), ("x", pattern("x@?y"))]);
-        let needs: Vec<Signs> = scanner.rules.iter().map(|rule| rule.pattern.as_ref().unwrap().needs).collect();
-        assert_eq!(needs, [Signs::of(b"@"), Signs::of(b"-1"), Signs::of(b"")]);
+        let needs: Vec<CharClasses> = scanner.rules.iter().map(|rule| rule.pattern.as_ref().unwrap().needs).collect();
+        assert_eq!(needs, [CharClasses::from_text(b"@"), CharClasses::from_text(b"-1"), CharClasses::from_text(b"")]);
         assert_eq!(found(&scanner, "AB-123 xy", ""), ["ticket:AB-123", "x:xy"]);
     }
 
@@ -550,7 +557,7 @@ mod tests {
                 },
             ),
         ]);
-        let far = format!("badge {} 1234", "-".repeat(NEAR));
+        let far = format!("badge {} 1234", "-".repeat(CONTEXT_BYTES));
         for (text, member, expected) in [
             ("my badge: 1234", "", &["badge:1234"][..]),
             ("badges 1234", "", &[]),
@@ -608,11 +615,11 @@ mod tests {
 
     #[test]
     fn a_scoped_exception_applies_only_to_its_scope() {
-        let allow_for = [(For::Team([2; 16]), vec!["*@partner.de".to_owned()])].into();
+        let allow_for = [(RuleScope::Team([2; 16]), vec!["*@partner.de".to_owned()])].into();
         let scanner = scanner(&[("email", Rule { allow: vec!["a@b.de".to_owned()], allow_for, ..Rule::default() })]);
         let text = "a@b.de x@partner.de c@d.de";
         for (team, expected) in [(None, 2), (Some([2; 16]), 1), (Some([3; 16]), 2)] {
-            let modes = scanner.modes(Whose { team, ..Whose::default() }, Way::Request);
+            let modes = scanner.modes(RuleSubject { team, ..RuleSubject::default() }, Direction::Request);
             assert_eq!(scanner.find(&modes, text, "").len(), expected, "{team:?}");
         }
     }
@@ -637,7 +644,7 @@ mod tests {
             (r"(\w{50}){50}", "too large"),
         ] {
             let rules =
-                [("wrong".to_owned(), Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..pattern(wrong) })];
+                [("wrong".to_owned(), Rule { modes: [(RuleScope::Cluster, Mode::Monitor)].into(), ..pattern(wrong) })];
             let error = Scanner::new(&RuleSet { rules: rules.into(), ..RuleSet::default() }).unwrap_err();
             assert!(error.problem.contains(part), "{wrong}: {error}");
         }

@@ -11,7 +11,7 @@ const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 
 /// A tracker for the table at the current position of a text. Each line is read only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TableHead {
+pub(crate) struct HeaderTracker {
     /// The start offset of the current line. `end` is the line's end offset, once it has been computed.
     next: usize,
     end: Option<usize>,
@@ -25,9 +25,9 @@ pub(crate) struct TableHead {
     is_row: Option<bool>,
 }
 
-impl TableHead {
+impl HeaderTracker {
     /// Returns the header of the column that contains offset `at`. Offsets must be passed in ascending order.
-    pub(crate) fn of<'a>(&mut self, text: &'a str, at: usize) -> &'a str {
+    pub(crate) fn header_at<'a>(&mut self, text: &'a str, at: usize) -> &'a str {
         loop {
             let next = self.next;
             let line_end = || text[next..].find('\n').map_or(text.len(), |length| next + length);
@@ -35,7 +35,7 @@ impl TableHead {
             if end >= at {
                 break;
             }
-            self.line(text, next..end);
+            self.process_line(text, next..end);
             (self.next, self.end) = (end + 1, None);
             (self.column, self.is_quoted, self.is_row) = ((self.next, 0), false, None);
         }
@@ -55,7 +55,7 @@ impl TableHead {
     }
 
     /// Processes a completed line, which continues, starts or ends a table.
-    fn line(&mut self, text: &str, at: Range<usize>) {
+    fn process_line(&mut self, text: &str, at: Range<usize>) {
         let line = &text[at.clone()];
         if !self.head.is_empty() && line.contains(self.separator) {
             return;
@@ -83,10 +83,10 @@ mod tests {
     #[test]
     fn a_position_maps_to_its_column_header() {
         let text = "Patients\n\nname,\"nhs, number\",ward\n\"Lee, Ann\",111,7B\nBob,222,7B\nThat was all.\n| a | b |\n|---|---|\n| 333 | 444 |\n";
-        let mut table = TableHead::default();
+        let mut table = HeaderTracker::default();
         let heads: Vec<&str> = ["name,", "Ann", "111", "222", "7B\nThat", "all", "333", "444"]
             .iter()
-            .map(|word| table.of(text, text.find(word).unwrap()).trim())
+            .map(|word| table.header_at(text, text.find(word).unwrap()).trim())
             .collect();
         assert_eq!(heads, ["", "name", "\"nhs, number\"", "\"nhs, number\"", "ward", "", "a", "b"]);
     }
@@ -95,8 +95,8 @@ mod tests {
     fn a_long_table_and_a_long_line_are_read_once() {
         let rows = "1,2\n".repeat(50_000);
         let text = format!("a,b\n{rows}{}", "3,".repeat(500_000));
-        let mut table = TableHead::default();
-        let heads = text.match_indices(',').map(|(at, _)| table.of(&text, at + 1).len()).sum::<usize>();
+        let mut table = HeaderTracker::default();
+        let heads = text.match_indices(',').map(|(at, _)| table.header_at(&text, at + 1).len()).sum::<usize>();
         assert!(heads >= 50_000, "{heads}");
     }
 }

@@ -2,13 +2,13 @@
 //! match is held back.
 
 use crate::rules::Mode;
-use crate::scan::{Found, Modes, NEAR, Progress, Scanner};
+use crate::scan::{CONTEXT_BYTES, Modes, Progress, RuleMatch, Scanner};
 use std::ops::Range;
 use std::sync::Arc;
 
 /// An output event of a [`TextStream`]. Events are emitted in text order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part<'a> {
+pub enum ScanEvent<'a> {
     /// Text without a match.
     Text(&'a str),
     /// Matched text, with the index of the rule that acts on it.
@@ -27,7 +27,7 @@ pub struct TextStream {
     /// The offset in `text` at which the held-back text starts.
     waits: usize,
     progress: Progress,
-    found: Vec<Found>,
+    found: Vec<RuleMatch>,
 }
 
 impl TextStream {
@@ -37,53 +37,53 @@ impl TextStream {
     }
 
     /// Returns the number of bytes that are held back.
-    pub fn waiting(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         self.text.len() - self.waits
     }
 
     /// Processes the next chunk, and emits the text that is now decided.
-    pub fn push(&mut self, piece: &str, member: &str, out: &mut dyn FnMut(Part<'_>)) {
+    pub fn push(&mut self, piece: &str, member: &str, out: &mut dyn FnMut(ScanEvent<'_>)) {
         self.text.push_str(piece);
-        self.go_on(member, false, out);
+        self.advance(member, false, out);
     }
 
     /// Processes the end of the text, and emits everything that was held back.
-    pub fn finish(&mut self, member: &str, out: &mut dyn FnMut(Part<'_>)) {
-        self.go_on(member, true, out);
+    pub fn finish(&mut self, member: &str, out: &mut dyn FnMut(ScanEvent<'_>)) {
+        self.advance(member, true, out);
         self.text.clear();
         (self.waits, self.progress) = (0, Progress::default());
     }
 
-    fn go_on(&mut self, member: &str, is_whole: bool, out: &mut dyn FnMut(Part<'_>)) {
+    fn advance(&mut self, member: &str, is_whole: bool, out: &mut dyn FnMut(ScanEvent<'_>)) {
         let Self { scanner, modes, text, waits, progress, found } = self;
         let known = found.len();
         scanner.scan(modes, text, member, is_whole, progress, found);
-        found[known..].iter().for_each(|found| out(Part::Found(found.rule)));
+        found[known..].iter().for_each(|found| out(ScanEvent::Found(found.rule)));
         let mut until = progress.at;
-        for (at, rule) in joined(found, modes) {
+        for (at, rule) in merge_overlaps(found, modes) {
             if at.end > progress.at {
                 // Another match could still start inside this match.
                 until = at.start;
                 break;
             }
             if at.start > *waits {
-                out(Part::Text(&text[*waits..at.start]));
+                out(ScanEvent::Text(&text[*waits..at.start]));
             }
-            out(Part::Match(rule, &text[at.clone()]));
+            out(ScanEvent::Match(rule, &text[at.clone()]));
             *waits = at.end;
         }
         if until > *waits {
-            out(Part::Text(&text[*waits..until]));
+            out(ScanEvent::Text(&text[*waits..until]));
             *waits = until;
         }
         found.retain(|found| found.at.start >= *waits);
-        self.forget();
+        self.trim_buffer();
     }
 
     /// Drops emitted text that is no longer needed as context.
-    fn forget(&mut self) {
-        let gone = self.text.floor_char_boundary(self.waits.saturating_sub(NEAR + 4));
-        if gone > 4 * NEAR {
+    fn trim_buffer(&mut self) {
+        let gone = self.text.floor_char_boundary(self.waits.saturating_sub(CONTEXT_BYTES + 4));
+        if gone > 4 * CONTEXT_BYTES {
             self.text.drain(..gone);
             self.waits -= gone;
             self.progress.shift(gone);
@@ -94,8 +94,8 @@ impl TextStream {
 
 /// Merges overlapping matches. Each merged range gets the rule with the strictest mode, and ties go to the longest
 /// match.
-pub fn joined(found: &[Found], modes: &Modes) -> Vec<(Range<usize>, u16)> {
-    let strength = |found: &Found| (modes[usize::from(found.rule)], found.at.len());
+pub fn merge_overlaps(found: &[RuleMatch], modes: &Modes) -> Vec<(Range<usize>, u16)> {
+    let strength = |found: &RuleMatch| (modes[usize::from(found.rule)], found.at.len());
     let mut all: Vec<(Range<usize>, u16)> = Vec::new();
     let mut strongest = (Mode::Disabled, 0);
     // The matches are sorted by start offset.
@@ -119,43 +119,43 @@ pub fn joined(found: &[Found], modes: &Modes) -> Vec<(Range<usize>, u16)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::{Finds, For, Rule, RuleSet, Whose};
-    use crate::scan::Way;
+    use crate::rules::{Detector, Rule, RuleScope, RuleSet, RuleSubject};
+    use crate::scan::Direction;
     use proptest::prelude::*;
     use std::sync::LazyLock;
 
     static SCANNER: LazyLock<Arc<Scanner>> = LazyLock::new(|| {
         let rule = |finds, near: &[&str], mode| {
             let near = near.iter().map(|&word| word.to_owned()).collect();
-            Rule { finds, near, modes: [(For::Cluster, mode)].into(), ..Rule::default() }
+            Rule { finds, near, modes: [(RuleScope::Cluster, mode)].into(), ..Rule::default() }
         };
-        let pattern = |pattern: &str| Finds::Pattern { pattern: pattern.to_owned(), longest: 12 };
+        let pattern = |pattern: &str| Detector::Pattern { pattern: pattern.to_owned(), longest: 12 };
         let words = ["ann", "ann lee", "b@", "東京"].map(str::to_owned).to_vec();
         let rules = [
-            ("email", rule(Finds::BuiltIn, &[], Mode::Redact)),
+            ("email", rule(Detector::BuiltIn, &[], Mode::Redact)),
             ("digits", rule(pattern(r"\b[0-9]{2,4}\b"), &["id"], Mode::Redact)),
             ("run", rule(pattern("x[a-z@]*y"), &[], Mode::Enforce)),
-            ("words", rule(Finds::Words { words }, &[], Mode::Redact)),
+            ("words", rule(Detector::Words { words }, &[], Mode::Redact)),
         ];
         let rules = rules.map(|(name, rule)| (name.to_owned(), rule)).into();
         Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap())
     });
 
     fn modes() -> Modes {
-        SCANNER.modes(Whose::default(), Way::Answer)
+        SCANNER.modes(RuleSubject::default(), Direction::Answer)
     }
 
     /// Streams `pieces`, and returns the output with adjacent plain texts merged, and the number of matches per rule.
     fn run(pieces: &[&str]) -> (Vec<(Option<u16>, String)>, Vec<usize>) {
         let mut parts = Vec::<(Option<u16>, String)>::new();
         let mut counts = vec![0; 4];
-        let mut take = |part: Part<'_>| match part {
-            Part::Text(text) => match parts.last_mut() {
+        let mut take = |part: ScanEvent<'_>| match part {
+            ScanEvent::Text(text) => match parts.last_mut() {
                 Some((None, last)) => last.push_str(text),
                 _ => parts.push((None, text.to_owned())),
             },
-            Part::Match(rule, text) => parts.push((Some(rule), text.to_owned())),
-            Part::Found(rule) => counts[usize::from(rule)] += 1,
+            ScanEvent::Match(rule, text) => parts.push((Some(rule), text.to_owned())),
+            ScanEvent::Found(rule) => counts[usize::from(rule)] += 1,
         };
         let mut stream = TextStream::new(SCANNER.clone(), modes());
         for piece in pieces {
@@ -168,7 +168,7 @@ mod tests {
     fn whole(text: &str) -> Vec<(Option<u16>, String)> {
         let mut parts = Vec::new();
         let mut from = 0;
-        for (at, rule) in joined(&SCANNER.find(&modes(), text, ""), &modes()) {
+        for (at, rule) in merge_overlaps(&SCANNER.find(&modes(), text, ""), &modes()) {
             if at.start > from {
                 parts.push((None, text[from..at.start].to_owned()));
             }
@@ -195,36 +195,36 @@ mod tests {
             ("西", "Ask: [bob@example.com] or 東西", 0),
         ] {
             stream.push(piece, "", &mut |part| match part {
-                Part::Text(text) => out.push_str(text),
-                Part::Match(_, text) => out.push_str(&format!("[{text}]")),
-                Part::Found(_) => {}
+                ScanEvent::Text(text) => out.push_str(text),
+                ScanEvent::Match(_, text) => out.push_str(&format!("[{text}]")),
+                ScanEvent::Found(_) => {}
             });
-            assert_eq!((out.as_str(), stream.waiting()), (expected, waiting), "after {piece:?}");
+            assert_eq!((out.as_str(), stream.buffered_bytes()), (expected, waiting), "after {piece:?}");
         }
     }
 
     /// Scans every sample text with all built-in rules, splitting the text at every possible position.
     #[test]
     fn no_sample_leaks_or_is_fragmented_at_any_split() {
-        let rule = || Rule { modes: [(For::Cluster, Mode::Redact)].into(), ..Rule::default() };
+        let rule = || Rule { modes: [(RuleScope::Cluster, Mode::Redact)].into(), ..Rule::default() };
         let rules = crate::builtin::names().map(|name| (name.to_owned(), rule())).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(Whose::default(), Way::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
         let shown = |pieces: &[&str]| {
             let mut stream = TextStream::new(scanner.clone(), modes.clone());
             let mut out = String::new();
             let mut most = 0;
-            let mut write = |part: Part<'_>| match part {
-                Part::Text(text) => out.push_str(text),
-                Part::Match(rule, text) => out.push_str(&format!("[{rule} {text}]")),
-                Part::Found(_) => {}
+            let mut write = |part: ScanEvent<'_>| match part {
+                ScanEvent::Text(text) => out.push_str(text),
+                ScanEvent::Match(rule, text) => out.push_str(&format!("[{rule} {text}]")),
+                ScanEvent::Found(_) => {}
             };
             for piece in pieces {
                 stream.push(piece, "", &mut write);
-                most = stream.waiting().max(most);
+                most = stream.buffered_bytes().max(most);
             }
             stream.finish("", &mut write);
-            assert!(most <= scanner.longest(&modes));
+            assert!(most <= scanner.max_match_len(&modes));
             out
         };
         let mut found = 0;

@@ -13,58 +13,58 @@ const SPACES: [char; 8] = ['\u{a0}', '\u{2007}', '\u{2008}', '\u{2009}', '\u{200
 /// full-width hyphen.
 const DASHES: [char; 7] = ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2212}', '\u{ff0d}'];
 /// The code point offset from an ASCII digit to its full-width form.
-const WIDE: u32 = 0xfee0;
+const FULL_WIDTH_OFFSET: u32 = 0xfee0;
 
 /// The maximum number of bytes in a variant of a one-byte ASCII character.
-pub(crate) const BYTES: usize = 3;
+pub(crate) const VARIANT_BYTES_MAX: usize = 3;
 
 /// Maps a variant to its ASCII character, and returns other characters unchanged.
-fn plain_sign(sign: char) -> char {
+fn normalize_char(sign: char) -> char {
     match sign {
         _ if SPACES.contains(&sign) => ' ',
         _ if DASHES.contains(&sign) => '-',
-        '\u{ff10}'..='\u{ff19}' => char::from_u32(u32::from(sign) - WIDE).unwrap_or(sign),
+        '\u{ff10}'..='\u{ff19}' => char::from_u32(u32::from(sign) - FULL_WIDTH_OFFSET).unwrap_or(sign),
         other => other,
     }
 }
 
 /// Normalizes the digits, spaces and dashes in a match to ASCII, for checksum validation.
-pub(crate) fn plain(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() && !text.contains('\t') { text.into() } else { text.chars().map(plain_sign).collect() }
+pub(crate) fn normalize(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() && !text.contains('\t') { text.into() } else { text.chars().map(normalize_char).collect() }
 }
 
 /// Rewrites a pattern so that it also matches all variants of its digits, spaces and dashes.
-pub(crate) fn in_all(hir: &Hir) -> Hir {
+pub(crate) fn expand_pattern(hir: &Hir) -> Hir {
     match hir.kind() {
-        HirKind::Class(Class::Unicode(class)) => Hir::class(Class::Unicode(with_others(class))),
+        HirKind::Class(Class::Unicode(class)) => Hir::class(Class::Unicode(expand_class(class))),
         HirKind::Literal(literal) => match std::str::from_utf8(&literal.0) {
-            Ok(text) => Hir::concat(text.chars().map(sign).collect()),
+            Ok(text) => Hir::concat(text.chars().map(expand_char).collect()),
             Err(_) => hir.clone(),
         },
         HirKind::Repetition(repetition) => {
             let mut repetition = repetition.clone();
-            repetition.sub = Box::new(in_all(&repetition.sub));
+            repetition.sub = Box::new(expand_pattern(&repetition.sub));
             Hir::repetition(repetition)
         }
-        HirKind::Capture(capture) => in_all(&capture.sub),
-        HirKind::Concat(parts) => Hir::concat(parts.iter().map(in_all).collect()),
-        HirKind::Alternation(parts) => Hir::alternation(parts.iter().map(in_all).collect()),
+        HirKind::Capture(capture) => expand_pattern(&capture.sub),
+        HirKind::Concat(parts) => Hir::concat(parts.iter().map(expand_pattern).collect()),
+        HirKind::Alternation(parts) => Hir::alternation(parts.iter().map(expand_pattern).collect()),
         HirKind::Empty | HirKind::Look(_) | HirKind::Class(Class::Bytes(_)) => hir.clone(),
     }
 }
 
-fn sign(sign: char) -> Hir {
+fn expand_char(sign: char) -> Hir {
     let class = ClassUnicode::new([ClassUnicodeRange::new(sign, sign)]);
-    Hir::class(Class::Unicode(with_others(&class)))
+    Hir::class(Class::Unicode(expand_class(&class)))
 }
 
-fn with_others(class: &ClassUnicode) -> ClassUnicode {
+fn expand_class(class: &ClassUnicode) -> ClassUnicode {
     let has = |sign: char| class.iter().any(|range| (range.start()..=range.end()).contains(&sign));
     let mut all = class.clone();
     let others = SPACES.iter().filter(|_| has(' ')).chain(DASHES.iter().filter(|_| has('-')));
     others.for_each(|&other| all.push(ClassUnicodeRange::new(other, other)));
     for digit in ('0'..='9').filter(|&digit| has(digit)) {
-        let wide = char::from_u32(u32::from(digit) + WIDE).unwrap_or(digit);
+        let wide = char::from_u32(u32::from(digit) + FULL_WIDTH_OFFSET).unwrap_or(digit);
         all.push(ClassUnicodeRange::new(wide, wide));
     }
     all
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn every_spelling_normalizes_to_the_plain_form() {
         let written = "4111\u{a0}1111\u{202f}1111\u{2011}1111 \u{ff14}\u{ff12}\t7";
-        assert_eq!(plain(written), "4111 1111 1111-1111 42 7");
-        assert!(matches!(plain("4111 1111"), Cow::Borrowed(_)));
+        assert_eq!(normalize(written), "4111 1111 1111-1111 42 7");
+        assert!(matches!(normalize("4111 1111"), Cow::Borrowed(_)));
     }
 }

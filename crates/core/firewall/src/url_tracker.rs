@@ -2,7 +2,7 @@
 
 /// A state machine that detects URLs in a streamed text.
 #[derive(Debug, Default)]
-pub(crate) struct AddressWatch {
+pub(crate) struct UrlTracker {
     /// The relevant suffix of the current word.
     word: String,
     /// The closing quote or bracket that would end a URL starting here. If this is `None`, whitespace ends the URL.
@@ -14,11 +14,11 @@ pub(crate) struct AddressWatch {
 
 /// The maximum number of bytes that are kept of the current word.
 const WORD_MAX: usize = 256;
-const ADDRESS_MAX: usize = 2_048;
+const URL_MAX: usize = 2_048;
 
-impl AddressWatch {
+impl UrlTracker {
     /// Advances the state over the next part of the text.
-    pub(crate) fn pass(&mut self, text: &str) {
+    pub(crate) fn advance(&mut self, text: &str) {
         for letter in text.chars() {
             let is_mark = matches!(letter, '"' | '\'' | '<' | '>');
             let is_over = match (self.is_in, self.end) {
@@ -27,7 +27,7 @@ impl AddressWatch {
                 (false, _) => letter.is_whitespace() || is_mark,
             };
             if !is_over {
-                self.go_on(letter);
+                self.push_char(letter);
                 continue;
             }
             self.end = match letter {
@@ -43,9 +43,9 @@ impl AddressWatch {
         }
     }
 
-    fn go_on(&mut self, letter: char) {
+    fn push_char(&mut self, letter: char) {
         if self.is_in {
-            if self.text.len() < ADDRESS_MAX {
+            if self.text.len() < URL_MAX {
                 self.text.push(letter);
             }
             return;
@@ -55,7 +55,7 @@ impl AddressWatch {
             self.word.drain(..half);
         }
         self.word.push(letter);
-        self.is_in = is_address(&self.word);
+        self.is_in = is_url_start(&self.word);
         if self.is_in {
             let is_of_it = |letter: char| letter.is_alphanumeric() || "+-./:?#@%&=_~".contains(letter);
             let begin = self.word.trim_end_matches(is_of_it).len();
@@ -65,8 +65,8 @@ impl AddressWatch {
 
     /// Appends a placeholder to the current URL, and returns the URL including the placeholder. Returns `None` outside
     /// a URL or if the URL is too long.
-    pub(crate) fn with(&mut self, stand_in: &str) -> Option<&str> {
-        if !self.is_in || self.text.len() >= ADDRESS_MAX {
+    pub(crate) fn push_placeholder(&mut self, stand_in: &str) -> Option<&str> {
+        if !self.is_in || self.text.len() >= URL_MAX {
             return None;
         }
         self.text.push_str(stand_in);
@@ -85,7 +85,7 @@ impl AddressWatch {
     }
 
     /// Returns whether the position is inside a URL.
-    pub(crate) fn is_in(&self) -> bool {
+    pub(crate) fn is_in_url(&self) -> bool {
         self.is_in
     }
 }
@@ -96,7 +96,7 @@ pub(crate) fn ends_host(letter: char) -> bool {
 }
 
 /// Returns whether `word` has just become the start of a URL, e.g. `https://`, `//`, `www.` or `host.tld/`.
-fn is_address(word: &str) -> bool {
+fn is_url_start(word: &str) -> bool {
     let is_www = |end: &str| end.eq_ignore_ascii_case("www.");
     if word.ends_with("//") || word.len().checked_sub(4).and_then(|at| word.get(at..)).is_some_and(is_www) {
         return true;
@@ -130,12 +130,12 @@ mod tests {
             ("3.14/", false),
             ("mailto:", false),
         ] {
-            let mut watch = AddressWatch::default();
-            watch.pass(text);
-            assert_eq!(watch.is_in(), expected, "{text}");
+            let mut watch = UrlTracker::default();
+            watch.advance(text);
+            assert_eq!(watch.is_in_url(), expected, "{text}");
         }
-        let mut watch = AddressWatch::default();
-        watch.pass(&["é".repeat(400).as_str(), "https://a.de/?"].concat());
-        assert!(watch.is_in());
+        let mut watch = UrlTracker::default();
+        watch.advance(&["é".repeat(400).as_str(), "https://a.de/?"].concat());
+        assert!(watch.is_in_url());
     }
 }

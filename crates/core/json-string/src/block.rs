@@ -12,35 +12,35 @@ pub(crate) struct Block([u8x16; BYTES / 16]);
 impl Block {
     /// Loads a block from the start of `bytes`. Shorter input is padded with spaces.
     #[inline]
-    pub(crate) fn of(bytes: &[u8]) -> Self {
+    pub(crate) fn load(bytes: &[u8]) -> Self {
         if let Some(whole) = bytes.first_chunk() {
-            return Self::whole(whole);
+            return Self::from_array(whole);
         }
         let mut filled = [b' '; BYTES];
         filled[..bytes.len()].copy_from_slice(bytes);
-        Self::whole(&filled)
+        Self::from_array(&filled)
     }
 
     #[inline]
-    fn whole(bytes: &[u8; BYTES]) -> Self {
+    fn from_array(bytes: &[u8; BYTES]) -> Self {
         let parts = bytes.as_chunks().0;
         Self([parts[0], parts[1], parts[2], parts[3]].map(u8x16::from_array))
     }
 
     /// Returns a mask of the bytes that equal any byte in `wanted`.
     #[inline]
-    pub(crate) fn are<const N: usize>(self, wanted: [u8; N]) -> u64 {
-        self.marks(|part| wanted.iter().fold(u8x16::splat(0), |all, &byte| all | part.simd_eq(u8x16::splat(byte))))
+    pub(crate) fn eq_mask<const N: usize>(self, wanted: [u8; N]) -> u64 {
+        self.mask(|part| wanted.iter().fold(u8x16::splat(0), |all, &byte| all | part.simd_eq(u8x16::splat(byte))))
     }
 
     /// Returns a mask of the bytes that are control characters.
     #[inline]
-    pub(crate) fn controls(self) -> u64 {
-        self.marks(|part| part.min(u8x16::splat(0x1f)).simd_eq(part))
+    pub(crate) fn control_mask(self) -> u64 {
+        self.mask(|part| part.min(u8x16::splat(0x1f)).simd_eq(part))
     }
 
     #[inline]
-    fn marks(self, test: impl Fn(u8x16) -> u8x16) -> u64 {
+    fn mask(self, test: impl Fn(u8x16) -> u8x16) -> u64 {
         let of = |at: usize| u64::from(test(self.0[at]).to_bitmask()) << (16 * at);
         of(0) | of(1) | of(2) | of(3)
     }
@@ -49,12 +49,12 @@ impl Block {
 /// Returns the offsets of the bytes that `find` marks, in ascending order. `find` must not mark spaces, which are used
 /// as padding.
 #[inline]
-pub(crate) fn places(bytes: &[u8], find: impl Fn(Block) -> u64) -> impl Iterator<Item = usize> {
+pub(crate) fn find_offsets(bytes: &[u8], find: impl Fn(Block) -> u64) -> impl Iterator<Item = usize> {
     let mut next = 0;
     let mut marks = 0;
     std::iter::from_fn(move || {
         while marks == 0 {
-            marks = find(Block::of(bytes.get(next..)?));
+            marks = find(Block::load(bytes.get(next..)?));
             next += BYTES;
         }
         let at = next - BYTES + marks.trailing_zeros() as usize;

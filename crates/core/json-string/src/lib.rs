@@ -5,25 +5,25 @@
 
 mod block;
 
-use block::{BYTES, Block, places};
+use block::{BYTES, Block, find_offsets};
 
 /// Returns the offset of a string's closing quote. `bytes` must start inside the string, but not inside an escape.
 ///
 /// Returns `None` if the string is unterminated, or contains a control character or an invalid escape.
-pub fn end(bytes: &[u8]) -> Option<usize> {
+pub fn find_end(bytes: &[u8]) -> Option<usize> {
     let mut is_first_escaped = false;
     for start in (0..bytes.len()).step_by(BYTES) {
-        let block = Block::of(&bytes[start..]);
-        let quotes = block.are([b'"']);
-        let backslashes = block.are([b'\\']);
-        let escaped = escaped(backslashes, &mut is_first_escaped);
-        let ends = quotes & !escaped | block.controls();
+        let block = Block::load(&bytes[start..]);
+        let quotes = block.eq_mask([b'"']);
+        let backslashes = block.eq_mask([b'\\']);
+        let escaped = escaped_mask(backslashes, &mut is_first_escaped);
+        let ends = quotes & !escaped | block.control_mask();
         let inside = ends.wrapping_sub(1) & !ends;
-        let mut unusual = escaped & inside & !(quotes | backslashes | block.are([b'n', b't']));
+        let mut unusual = escaped & inside & !(quotes | backslashes | block.eq_mask([b'n', b't']));
         while unusual > 0 {
             match bytes.get(start + unusual.trailing_zeros() as usize..)? {
                 [b'/' | b'b' | b'f' | b'r', ..] => {}
-                [b'u', digits @ ..] if unit(digits).is_some() => {}
+                [b'u', digits @ ..] if parse_code_unit(digits).is_some() => {}
                 _ => return None,
             }
             unusual &= unusual - 1;
@@ -38,8 +38,8 @@ pub fn end(bytes: &[u8]) -> Option<usize> {
 
 /// Returns an upper bound on the number of values in a JSON text, without finding its strings. Every value but the
 /// first follows a comma or an opening bracket.
-pub fn values_at_most(bytes: &[u8]) -> usize {
-    let marks = bytes.chunks(BYTES).map(|block| Block::of(block).are([b',', b'[', b'{']).count_ones() as usize);
+pub fn max_value_count(bytes: &[u8]) -> usize {
+    let marks = bytes.chunks(BYTES).map(|block| Block::load(block).eq_mask([b',', b'[', b'{']).count_ones() as usize);
     marks.sum::<usize>() + 1
 }
 
@@ -49,14 +49,14 @@ pub fn values_at_most(bytes: &[u8]) -> usize {
 /// through the runs that start at odd positions, which distinguishes them from the other runs.
 ///
 /// Source: Langdale and Lemire, "Parsing gigabytes of JSON per second", VLDB Journal 28, 2019, 3.1.1.
-fn escaped(backslashes: u64, is_first_escaped: &mut bool) -> u64 {
-    const EVEN: u64 = u64::MAX / 3;
+fn escaped_mask(backslashes: u64, is_first_escaped: &mut bool) -> u64 {
+    const EVEN_BITS: u64 = u64::MAX / 3;
     let first = u64::from(*is_first_escaped);
     let backslashes = backslashes & !first;
     let behind_one = backslashes << 1 | first;
     let even_rows;
-    (even_rows, *is_first_escaped) = backslashes.overflowing_add(backslashes & !behind_one & !EVEN);
-    behind_one & (EVEN ^ even_rows << 1)
+    (even_rows, *is_first_escaped) = backslashes.overflowing_add(backslashes & !behind_one & !EVEN_BITS);
+    behind_one & (EVEN_BITS ^ even_rows << 1)
 }
 
 /// Decodes the text between the quotes of a JSON string. Returns `None` if an escape is invalid or is an unpaired
@@ -65,10 +65,10 @@ pub fn read(written: &str) -> Option<String> {
     let bytes = written.as_bytes();
     let mut text = String::with_capacity(written.len());
     let mut from = 0;
-    for at in places(bytes, |block| block.are([b'\\'])) {
+    for at in find_offsets(bytes, |block| block.eq_mask([b'\\'])) {
         // A backslash inside an escape does not start another escape.
         if at >= from {
-            let (letter, length) = letter(&bytes[at + 1..])?;
+            let (letter, length) = decode_escape(&bytes[at + 1..])?;
             text.push_str(&written[from..at]);
             text.push(letter);
             from = at + 1 + length;
@@ -79,7 +79,7 @@ pub fn read(written: &str) -> Option<String> {
 }
 
 /// Decodes the bytes after a backslash, and returns the character and the number of bytes consumed.
-fn letter(escape: &[u8]) -> Option<(char, usize)> {
+fn decode_escape(escape: &[u8]) -> Option<(char, usize)> {
     let short = match escape.first()? {
         b'n' => '\n',
         b't' => '\t',
@@ -88,11 +88,11 @@ fn letter(escape: &[u8]) -> Option<(char, usize)> {
         b'f' => '\x0c',
         &same @ (b'"' | b'\\' | b'/') => char::from(same),
         b'u' => {
-            let first = unit(&escape[1..])?;
+            let first = parse_code_unit(&escape[1..])?;
             if let Some(letter) = char::from_u32(first.into()) {
                 return Some((letter, 5));
             }
-            let second = unit(escape[5..].strip_prefix(b"\\u")?)?;
+            let second = parse_code_unit(escape[5..].strip_prefix(b"\\u")?)?;
             return Some((char::decode_utf16([first, second]).next()?.ok()?, 11));
         }
         _ => return None,
@@ -101,7 +101,7 @@ fn letter(escape: &[u8]) -> Option<(char, usize)> {
 }
 
 /// Parses four hexadecimal digits as a UTF-16 code unit.
-fn unit(digits: &[u8]) -> Option<u16> {
+fn parse_code_unit(digits: &[u8]) -> Option<u16> {
     let add = |unit: u16, digit: &u8| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16);
     digits.first_chunk::<4>()?.iter().try_fold(0, add)
 }
@@ -116,7 +116,9 @@ pub fn write(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     // Short strings such as field names are faster to check directly than to load into a block.
     let is_plain = bytes.len() <= SHORT_BYTES && bytes.iter().all(|byte| !matches!(byte, b'"' | b'\\' | ..b' '));
-    for at in places(if is_plain { &[] } else { bytes }, |block| block.are([b'"', b'\\']) | block.controls()) {
+    for at in
+        find_offsets(if is_plain { &[] } else { bytes }, |block| block.eq_mask([b'"', b'\\']) | block.control_mask())
+    {
         out.extend_from_slice(&bytes[from..at]);
         match bytes[at] {
             b'\n' => out.extend_from_slice(b"\\n"),
@@ -160,11 +162,11 @@ mod tests {
     ];
     const OTHERS: [&str; 10] = ["\"", "\\", "\n", "\u{1f}", "\\x", "\\é", "\\u12g4", "\\u12", "\\ud800", "\\udc00"];
 
-    /// Checks that [`end`] and [`read`] agree with `serde_json`.
+    /// Checks that [`find_end`] and [`read`] agree with `serde_json`.
     fn compare(inside: &str) {
         let text = format!("\"{inside}");
         let raw = serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>().next().and_then(Result::ok);
-        let found = end(inside.as_bytes());
+        let found = find_end(inside.as_bytes());
         assert_eq!(found, raw.map(|raw| raw.get().len() - 2), "{inside:?}");
         if let Some(end) = found {
             assert_eq!(read(&inside[..end]), serde_json::from_str(&text[..end + 2]).ok(), "{inside:?}");

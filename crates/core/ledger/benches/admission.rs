@@ -13,7 +13,7 @@ use ledger::model::{
 use ledger::policy::{Config, Discipline, Policy};
 use ledger::rules::Rules;
 use ledger::state::State;
-use ledger::time::{Boot, Stamp};
+use ledger::time::{BootTime, Stamp};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 use std::hint::black_box;
@@ -36,7 +36,7 @@ struct Rig {
     policy: Policy,
     holder: LeaseHolder,
     index: u64,
-    now: Boot,
+    now: BootTime,
     came: u64,
 }
 
@@ -47,7 +47,7 @@ impl Rig {
             policy: Policy::new(Config { discipline: Discipline::Strict, levels: 10, aging_us: 2_000_000 }),
             holder: LeaseHolder::new(Rules::ALL),
             index: 0,
-            now: Boot(1_000_000),
+            now: BootTime(1_000_000),
             came: 0,
         };
         let plenty = Some(BucketLimit { rate: Rate::per_sec(1 << 50), burst: 1 << 55 });
@@ -57,7 +57,7 @@ impl Rig {
         let up = Op::NodeUp { node: NODE, boot_id: "boot".into(), life: 1 };
         let outcomes = rig.apply(vec![set, up]);
         let Outcome::Up(incarnation) = outcomes[1] else { panic!("the node is new") };
-        rig.policy.begin_term(1, rig.now);
+        rig.policy.start_term(1, rig.now);
         rig.holder.node_up(NODE, Incarnation(incarnation.0), Stamp(1));
         rig.holder.set_pool(PoolId(0), limits);
         // The first requests go through the leader, until the slice fits the demand.
@@ -72,14 +72,14 @@ impl Rig {
     }
 
     fn talk(&mut self) {
-        while let Some(contact) = self.holder.contact(self.now) {
+        while let Some(contact) = self.holder.next_message(self.now) {
             let mut plan = self.policy.plan(self.now, Stamp(self.now.0), &self.state, vec![contact]);
             self.index += 1;
             let ops = std::mem::take(&mut plan.ops);
             let entry = Entry { proposer_term: 1, stamp: Stamp(self.now.0), ops };
             let applied = self.state.apply(LogPos { term: 1, index: self.index }, &entry);
             for reply in self.policy.finish(&self.state, plan, &applied) {
-                for (_, outcome) in self.holder.reply(self.now, &reply) {
+                for (_, outcome) in self.holder.handle_reply(self.now, &reply) {
                     if let ledger::holder::WaitOutcome::Granted { ticket, .. } = outcome {
                         self.holder.settle(ticket, ledger::model::Spend::tokens(500));
                     }

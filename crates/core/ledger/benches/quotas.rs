@@ -4,7 +4,7 @@
 //! cost as part of a complete request.
 
 use criterion::measurement::{Measurement, WallTime};
-use ledger::entry::{Contact, End, Entry, LeaseId, LogPos, Op, Outcome, QueuedRequest, Report, Request};
+use ledger::entry::{Entry, LeaseId, LogPos, NodeMessage, Op, Outcome, QueuedRequest, Report, Request, ReservationEnd};
 use ledger::model::{
     Epoch, NodeId, PoolId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, Spend,
     TenantLimits, Windows,
@@ -12,7 +12,7 @@ use ledger::model::{
 use ledger::policy::{Config, Discipline, Policy};
 use ledger::rules::Rules;
 use ledger::state::State;
-use ledger::time::{Boot, LedgerClock, Stamp};
+use ledger::time::{BootTime, LedgerClock, Stamp};
 use std::hint::black_box;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ struct Rig {
     clock: LedgerClock,
     who: LeaseId,
     index: u64,
-    now: Boot,
+    now: BootTime,
     number: u64,
     seq: u64,
     ended: Vec<u64>,
@@ -46,7 +46,7 @@ impl Rig {
             let scope = Scope { kind: ScopeKind::Key, id };
             Arc::from([TenantLimits { quotas, ..TenantLimits::unlimited(scope, 1) }])
         });
-        let now = Boot(1_000_000);
+        let now = BootTime(1_000_000);
         let mut rig = Self {
             state: State::new(Rules::ALL),
             policy: Policy::new(Config { discipline: Discipline::Strict, levels: 10, aging_us: 2_000_000 }),
@@ -65,7 +65,7 @@ impl Rig {
         let outcomes = rig.apply([set, up].into_iter().chain(roll).collect());
         let Outcome::Up(incarnation) = outcomes[1] else { panic!("the node is new") };
         rig.who = LeaseId { node: NODE, incarnation, epoch: Epoch(1) };
-        rig.policy.begin_term(1, rig.now);
+        rig.policy.start_term(1, rig.now);
         // Give every tenant some usage.
         for _ in 0..count.div_ceil(BATCH) {
             rig.round();
@@ -98,7 +98,8 @@ impl Rig {
             QueuedRequest { seq: self.seq, request, waited_us: 0 }
         });
         let queued: Vec<QueuedRequest> = queued.collect();
-        let ends = self.ended.iter().map(|&seq| End { seq, used: Some(Spend::tokens(500)), requests: 0 }).collect();
+        let ends =
+            self.ended.iter().map(|&seq| ReservationEnd { seq, used: Some(Spend::tokens(500)), requests: 0 }).collect();
         let low = self.ended.first().copied().unwrap_or(self.seq + 1 - BATCH);
         let report = Report { absorbed: self.ended.clone(), ends, low, ..Report::default() };
         self.ended = queued.iter().map(|ask| ask.seq).collect();
@@ -106,7 +107,7 @@ impl Rig {
         let sent = self.now;
         let lease_requests = Vec::new();
         let slices = Vec::new();
-        let contact = Contact {
+        let contact = NodeMessage {
             who: self.who,
             number,
             sent,
@@ -124,7 +125,7 @@ impl Rig {
         let applied = self.state.apply(LogPos { term: 1, index: self.index }, &entry);
         let replies = self.policy.finish(&self.state, plan, &applied);
         assert_eq!(replies.iter().map(|reply| reply.decisions.len() as u64).sum::<u64>(), BATCH, "all are granted");
-        black_box(self.policy.wake(self.now, &self.clock, &self.state));
+        black_box(self.policy.next_wakeup(self.now, &self.clock, &self.state));
     }
 
     fn nanos_each(&mut self) -> u64 {

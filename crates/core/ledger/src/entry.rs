@@ -8,16 +8,18 @@ mod report_split;
 mod session;
 
 pub use messages::{
-    Backlog, CallerSliceRequest, Contact, LeaderDecision, LeaseRequest, PoolReply, QueuedRequest, Reply, Request,
+    Backlog, CallerSliceRequest, LeaderDecision, LeaseRequest, NodeMessage, PoolReply, QueuedRequest, Reply, Request,
     SliceRecall,
 };
 
 pub use amounts::{Amounts, PoolReport, RateReport, Refund};
-pub use replicas::{Guarantee, Prefix, Reading, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaTerms};
+pub use replicas::{
+    EngineMetrics, Guarantee, Prefix, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaSettings,
+};
 pub use session::SessionStart;
 
 use crate::model::{
-    ByRate, CallerAmounts, CircuitLimits, Counted, Credential, DegradedMode, Dimension, Epoch, FirewallRules,
+    ByRate, CallerAmounts, CircuitLimits, CountedQuotas, Credential, DegradedMode, Dimension, Epoch, FirewallRules,
     Incarnation, LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaWindow, Scope, Spend, TenantLimits,
     Tenants, TimeRuleChange,
 };
@@ -380,7 +382,7 @@ pub struct ProviderReport {
     /// The provider's rate limits. Omitted limits keep their last known values.
     pub limits: PoolLimits,
     /// The remaining capacity of each rate limit, if the provider reported it.
-    #[serde(serialize_with = "amounts::left")]
+    #[serde(serialize_with = "amounts::serialize_remaining")]
     pub left: ByRate<Option<u64>>,
     /// The backoff in microseconds, if the provider rejected a request and asked for a backoff.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -417,7 +419,7 @@ pub struct Report {
     /// The sequence numbers of the reservations whose units are now included in the `pools` counters.
     pub absorbed: Vec<u64>,
     /// The reservations that have ended.
-    pub ends: Vec<End>,
+    pub ends: Vec<ReservationEnd>,
     /// The low-water mark. Every reservation with a lower sequence number has ended.
     pub low: u64,
     /// The pool shares that the node has written to disk, as pairs of pool ID and share version.
@@ -447,7 +449,7 @@ fn is_zero(units: &u64) -> bool {
 
 /// The final usage of a reservation that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct End {
+pub struct ReservationEnd {
     /// The reservation's sequence number.
     pub seq: u64,
     /// The actual usage, or `None` if the reservation was void.
@@ -459,7 +461,7 @@ pub struct End {
 
 /// The result of applying a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Applied {
+pub struct ApplyResult {
     /// The position of the entry in the log.
     pub at: LogPos,
     /// Whether the entry was ignored because its proposer's term had ended.
@@ -542,11 +544,13 @@ pub enum Retry {
 
 impl Retry {
     /// Returns the time at which a quota resets, given its current `window`.
-    pub fn of_window(clock: Option<LocalClock>, kind: QuotaKind, window: u64) -> Self {
+    pub fn at_window_reset(clock: Option<LocalClock>, kind: QuotaKind, window: u64) -> Self {
         match (kind.window(), clock) {
             (QuotaWindow::Total, _) => Self::Ended,
-            (QuotaWindow::Hour, None) => Self::Quarter(LocalClock { ahead: 0, since: 0 }.next(kind, window)),
-            (_, Some(clock)) => Self::Quarter(clock.next(kind, window)),
+            (QuotaWindow::Hour, None) => {
+                Self::Quarter(LocalClock { ahead: 0, since: 0 }.next_window_start(kind, window))
+            }
+            (_, Some(clock)) => Self::Quarter(clock.next_window_start(kind, window)),
             (QuotaWindow::Day, None) => Self::NextDay,
             (QuotaWindow::Week, None) => Self::NextWeek,
             (QuotaWindow::Month, None) => Self::NextMonth,
@@ -570,7 +574,7 @@ pub struct Hold {
     /// The slot of ledger time in which the reservation was made. Refunds are calculated from this slot.
     pub slot: u64,
     /// The quotas that the reservation counts toward.
-    pub counted: Counted,
+    pub counted: CountedQuotas,
     /// The reserved amounts, if the reservation is a slice of all of a caller's limits.
     pub slice: Option<CallerAmounts>,
     /// The replica that the request was placed on, if any. The node must report the end of a placed request.

@@ -19,7 +19,7 @@ pub use model_list::ModelList;
 pub use quota_kind::{QuotaKind, QuotaUnit, QuotaWindow};
 pub use quotas::{QuotaLimit, Quotas};
 pub use rates::{ByRate, PoolTerms, RateKind};
-pub(crate) use spend::SinceForm;
+pub(crate) use spend::SinceFormat;
 pub use spend::Spend;
 pub use time_rules::{TimeRule, TimeRuleChange, TimedKind, TimedSubject, TimedValue};
 pub use windows::{LocalClock, Windows};
@@ -51,7 +51,7 @@ pub struct Priority(pub u8);
 impl Priority {
     /// The priority of batch requests. They wait behind all other priorities under every discipline, and never age
     /// (`policy/batch_requests.rs`).
-    pub const GAPS: Self = Self(u8::MAX);
+    pub const BATCH: Self = Self(u8::MAX);
 }
 
 /// The type of tenant that a scope identifies.
@@ -115,14 +115,14 @@ impl Rate {
     ///
     /// If the rate's period is longer than a second, the burst also covers one page load, as far as the rate allows
     /// that many requests per period.
-    pub fn burst_of_requests(self) -> u64 {
-        let of_page = if self.per_us > 1_000_000 { REQUESTS_OF_PAGE.min(self.units) } else { 1 };
+    pub fn request_burst(self) -> u64 {
+        let of_page = if self.per_us > 1_000_000 { TYPICAL_REQUEST_BURST.min(self.units) } else { 1 };
         self.burst(1).max(of_page)
     }
 }
 
 /// The number of requests that a client typically sends together, for example to load a page.
-const REQUESTS_OF_PAGE: u64 = 5;
+const TYPICAL_REQUEST_BURST: u64 = 5;
 
 /// The period whose refill caps the size of a single request. Providers define their limits per minute, and accept a
 /// prompt as large as that limit.
@@ -252,7 +252,7 @@ impl TenantLimits {
 
     /// Returns whether completing a request can release a permit, tokens or quota. A completed request still counts
     /// toward the request rate limit.
-    pub(crate) fn frees_something(&self) -> bool {
+    pub(crate) fn releases_on_completion(&self) -> bool {
         !Self { requests: None, ..*self }.is_unlimited()
     }
 
@@ -264,7 +264,7 @@ impl TenantLimits {
     }
 
     /// Returns the first release that supports these limits.
-    pub fn since_release(&self) -> u8 {
+    pub fn min_release(&self) -> u8 {
         let is_later = |kind: QuotaKind| !matches!(kind.number(), 0..4) && self.scope.kind != ScopeKind::Session;
         let has_halves = self.input_tokens.is_some() || self.output_tokens.is_some();
         if has_halves || self.clock.is_some() || self.quotas.iter().any(|(kind, _)| is_later(kind)) { 2 } else { 1 }
@@ -299,14 +299,14 @@ impl Default for CircuitLimits {
 
 /// The quotas and quota windows that a reservation counts toward.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counted {
+pub struct CountedQuotas {
     /// The quota windows that the reservation counts toward.
     pub windows: Windows,
-    /// A bit set of the quotas. See [`Counted::bit`].
+    /// A bit set of the quotas. See [`CountedQuotas::bit`].
     pub quotas: u64,
 }
 
-impl Counted {
+impl CountedQuotas {
     /// Returns the bit for a quota of a key, user or team.
     ///
     /// Usage records store these bits, so the layout must never change. It has space for four scope types with 15 quota

@@ -1,13 +1,13 @@
 //! Time types for the ledger. The current time is always an argument, and this crate never reads a clock.
 //!
 //! There are two clocks. A node's *boot clock* counts local microseconds, and can run fast or slow by up to
-//! [`RHO_PPM`]. *Ledger time* comes from the timestamps of log entries. It never decreases and never runs ahead of real
+//! [`DRIFT_PPM_MAX`]. *Ledger time* comes from the timestamps of log entries. It never decreases and never runs ahead of real
 //! time (L7), so buckets never refill too much.
 
 use crate::rules::Rules;
 
 /// The maximum drift of a boot clock, in parts per million.
-pub const RHO_PPM: u64 = 500;
+pub const DRIFT_PPM_MAX: u64 = 500;
 
 /// The duration of a lease unless it is renewed: `D`. A renewal takes at most 2.5 round trips, a small part of this at any supported
 /// distance.
@@ -24,7 +24,7 @@ pub const RENEW_US: u64 = 200_000;
 /// distance to the leader cannot affect it.
 ///
 /// Units: microseconds.
-pub const SEND_WITHIN_US: u64 = 100_000;
+pub const SEND_TIMEOUT_US: u64 = 100_000;
 
 /// The length of a slot, in microseconds of ledger time. Refunds are grouped by the slot in which their reservation was
 /// made.
@@ -32,7 +32,7 @@ pub const SLOT_US: u64 = 100_000;
 
 /// A reading of one node's boot clock, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
-pub struct Boot(pub u64);
+pub struct BootTime(pub u64);
 
 /// A point in ledger time, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
@@ -48,8 +48,8 @@ impl Stamp {
 /// Returns the time at which a node must stop using a lease that was renewed by a message sent at `sent`.
 ///
 /// For any allowed clock drift, this time is slightly before the ledger can burn the lease's units.
-pub fn lease_end(sent: Boot) -> Boot {
-    Boot(sent.0 + LEASE_US - LEASE_US * 3 * RHO_PPM / 1_000_000 - 5_000)
+pub fn lease_end(sent: BootTime) -> BootTime {
+    BootTime(sent.0 + LEASE_US - LEASE_US * 3 * DRIFT_PPM_MAX / 1_000_000 - 5_000)
 }
 
 /// A clock that converts a node's boot time into timestamps that never run ahead of real time.
@@ -73,7 +73,7 @@ pub struct LedgerClock {
 
 /// The state of a ledger clock, saved for the next process that runs during the same machine boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Learned {
+pub struct ClockSnapshot {
     /// The term in which the offset was observed.
     pub term: u64,
     /// Ledger time minus boot time, in microseconds.
@@ -82,25 +82,25 @@ pub struct Learned {
 
 impl LedgerClock {
     /// Returns the clock's current term and offset.
-    pub fn learned(&self) -> Learned {
-        Learned { term: self.term, offset_us: i64::try_from(self.offset).unwrap_or(i64::MIN) }
+    pub fn snapshot(&self) -> ClockSnapshot {
+        ClockSnapshot { term: self.term, offset_us: i64::try_from(self.offset).unwrap_or(i64::MIN) }
     }
 
     /// Restores the state saved by an earlier process during this machine boot, so that the restart looks like a pause.
-    pub fn go_on_from(&mut self, known: Learned) {
+    pub fn restore(&mut self, known: ClockSnapshot) {
         if self.rules.stamps_go_on {
             (self.term, self.offset) = (known.term, i128::from(known.offset_us));
         }
     }
 
     /// Creates a clock that starts from the last timestamp in the node's own log or snapshot.
-    pub fn new(last: Stamp, now: Boot, rules: Rules) -> Self {
-        Self { offset: i128::from(last.0) - i128::from(slowed(now)), term: 0, rules }
+    pub fn new(last: Stamp, now: BootTime, rules: Rules) -> Self {
+        Self { offset: i128::from(last.0) - i128::from(discount_drift(now)), term: 0, rules }
     }
 
     /// Updates the clock from an entry that another node timestamped in `term`.
-    pub fn observe(&mut self, term: u64, stamp: Stamp, now: Boot) {
-        let offset = i128::from(stamp.0) - i128::from(slowed(now));
+    pub fn observe(&mut self, term: u64, stamp: Stamp, now: BootTime) {
+        let offset = i128::from(stamp.0) - i128::from(discount_drift(now));
         if term > self.term {
             self.term = term;
             self.offset = offset;
@@ -113,35 +113,35 @@ impl LedgerClock {
     ///
     /// All earlier entries must have been applied, and `last` is the resulting ledger time. The leader's own entries do
     /// not adjust the clock.
-    pub fn lead(&mut self, term: u64, last: Stamp, now: Boot) {
+    pub fn start_term(&mut self, term: u64, last: Stamp, now: BootTime) {
         self.term = self.term.max(term);
         if self.rules.stamps_go_on {
-            self.offset = self.offset.max(i128::from(last.0) - i128::from(slowed(now)));
+            self.offset = self.offset.max(i128::from(last.0) - i128::from(discount_drift(now)));
         }
     }
 
     /// Returns the timestamp for an entry that is proposed at `now`.
-    pub fn stamp(&self, now: Boot) -> Stamp {
+    pub fn stamp(&self, now: BootTime) -> Stamp {
         if !self.rules.refill_uses_ledger_time {
             return Stamp(now.0);
         }
-        Stamp(u64::try_from(self.offset + i128::from(slowed(now))).unwrap_or(0))
+        Stamp(u64::try_from(self.offset + i128::from(discount_drift(now))).unwrap_or(0))
     }
 
     /// Returns the boot time at which the clock will reach `stamp`.
-    pub fn boot_at(&self, stamp: Stamp) -> Boot {
+    pub fn boot_at(&self, stamp: Stamp) -> BootTime {
         if !self.rules.refill_uses_ledger_time {
-            return Boot(stamp.0);
+            return BootTime(stamp.0);
         }
         let slow = (i128::from(stamp.0) - self.offset).max(0);
-        let boot = slow * i128::from(1_000_000 + RHO_PPM) / 1_000_000 + 1;
-        Boot(u64::try_from(boot).unwrap_or(u64::MAX))
+        let boot = slow * i128::from(1_000_000 + DRIFT_PPM_MAX) / 1_000_000 + 1;
+        BootTime(u64::try_from(boot).unwrap_or(u64::MAX))
     }
 }
 
 /// Scales a boot time down by the maximum drift, so that it never overstates the real elapsed time.
-pub(crate) fn slowed(now: Boot) -> u64 {
-    let slow = u128::from(now.0) * 1_000_000 / u128::from(1_000_000 + RHO_PPM);
+pub(crate) fn discount_drift(now: BootTime) -> u64 {
+    let slow = u128::from(now.0) * 1_000_000 / u128::from(1_000_000 + DRIFT_PPM_MAX);
     u64::try_from(slow).unwrap_or(u64::MAX)
 }
 
@@ -151,56 +151,56 @@ mod tests {
 
     #[test]
     fn a_stamp_never_advances_faster_than_real_time() {
-        let clock = LedgerClock::new(Stamp(7_000_000), Boot(1_000), Rules::ALL);
-        assert_eq!(clock.stamp(Boot(1_000)), Stamp(7_000_000));
-        let fast_second = Boot(1_000 + 1_000_500);
+        let clock = LedgerClock::new(Stamp(7_000_000), BootTime(1_000), Rules::ALL);
+        assert_eq!(clock.stamp(BootTime(1_000)), Stamp(7_000_000));
+        let fast_second = BootTime(1_000 + 1_000_500);
         assert!(clock.stamp(fast_second) <= Stamp(8_000_000));
     }
 
     #[test]
     fn an_older_observation_does_not_turn_the_clock_back() {
-        let mut clock = LedgerClock::new(Stamp(0), Boot(0), Rules::ALL);
-        clock.observe(1, Stamp(5_000_000), Boot(1_000_000));
-        let before = clock.stamp(Boot(2_000_000));
-        clock.observe(1, Stamp(1_000_000), Boot(2_000_000));
-        assert_eq!(clock.stamp(Boot(2_000_000)), before);
+        let mut clock = LedgerClock::new(Stamp(0), BootTime(0), Rules::ALL);
+        clock.observe(1, Stamp(5_000_000), BootTime(1_000_000));
+        let before = clock.stamp(BootTime(2_000_000));
+        clock.observe(1, Stamp(1_000_000), BootTime(2_000_000));
+        assert_eq!(clock.stamp(BootTime(2_000_000)), before);
     }
 
     #[test]
     fn a_clock_that_lags_is_followed_when_its_node_leads() {
-        let mut clock = LedgerClock::new(Stamp(0), Boot(0), Rules::ALL);
-        clock.observe(1, Stamp(9_000_000), Boot(9_000_000));
-        clock.observe(2, Stamp(5_000_000), Boot(10_000_000));
-        assert!(clock.stamp(Boot(10_000_000)) <= Stamp(5_000_000), "a jump ahead would mint for the lag at once");
+        let mut clock = LedgerClock::new(Stamp(0), BootTime(0), Rules::ALL);
+        clock.observe(1, Stamp(9_000_000), BootTime(9_000_000));
+        clock.observe(2, Stamp(5_000_000), BootTime(10_000_000));
+        assert!(clock.stamp(BootTime(10_000_000)) <= Stamp(5_000_000), "a jump ahead would mint for the lag at once");
     }
 
     #[test]
     fn a_new_leader_resumes_from_the_last_stamp_unless_its_clock_is_ahead() {
-        let mut started = LedgerClock::new(Stamp(0), Boot(50_000_000), Rules::ALL);
-        started.observe(3, Stamp(900_000_000), Boot(50_000_000));
-        started.lead(4, Stamp(900_000_000), Boot(51_000_500));
-        assert_eq!(started.stamp(Boot(51_000_500)), Stamp(901_000_000), "the second since the last entry counts");
-        let mut empty = LedgerClock::new(Stamp(0), Boot(50_000_000), Rules::ALL);
-        empty.lead(4, Stamp(900_000_000), Boot(51_000_500));
-        assert_eq!(empty.stamp(Boot(51_000_500)), Stamp(900_000_000));
+        let mut started = LedgerClock::new(Stamp(0), BootTime(50_000_000), Rules::ALL);
+        started.observe(3, Stamp(900_000_000), BootTime(50_000_000));
+        started.start_term(4, Stamp(900_000_000), BootTime(51_000_500));
+        assert_eq!(started.stamp(BootTime(51_000_500)), Stamp(901_000_000), "the second since the last entry counts");
+        let mut empty = LedgerClock::new(Stamp(0), BootTime(50_000_000), Rules::ALL);
+        empty.start_term(4, Stamp(900_000_000), BootTime(51_000_500));
+        assert_eq!(empty.stamp(BootTime(51_000_500)), Stamp(900_000_000));
     }
 
     #[test]
     fn a_restart_loses_no_time_unless_another_leader_lagged_in_between() {
-        let mut before = LedgerClock::new(Stamp(0), Boot(0), Rules::ALL);
-        before.observe(3, Stamp(900_000_000), Boot(50_000_000));
-        let mut after = LedgerClock::new(Stamp(0), Boot(52_000_000), Rules::ALL);
-        after.go_on_from(before.learned());
-        after.observe(3, Stamp(900_000_000), Boot(52_000_000));
-        after.lead(4, Stamp(900_000_000), Boot(52_000_000));
-        assert_eq!(after.stamp(Boot(52_000_000)), before.stamp(Boot(52_000_000)));
-        after.observe(5, Stamp(901_000_000), Boot(53_000_000));
-        assert_eq!(after.stamp(Boot(53_000_000)), Stamp(901_000_000));
+        let mut before = LedgerClock::new(Stamp(0), BootTime(0), Rules::ALL);
+        before.observe(3, Stamp(900_000_000), BootTime(50_000_000));
+        let mut after = LedgerClock::new(Stamp(0), BootTime(52_000_000), Rules::ALL);
+        after.restore(before.snapshot());
+        after.observe(3, Stamp(900_000_000), BootTime(52_000_000));
+        after.start_term(4, Stamp(900_000_000), BootTime(52_000_000));
+        assert_eq!(after.stamp(BootTime(52_000_000)), before.stamp(BootTime(52_000_000)));
+        after.observe(5, Stamp(901_000_000), BootTime(53_000_000));
+        assert_eq!(after.stamp(BootTime(53_000_000)), Stamp(901_000_000));
     }
 
     #[test]
     fn the_clock_reaches_a_stamp_at_the_predicted_time() {
-        let clock = LedgerClock::new(Stamp(123_456), Boot(99), Rules::ALL);
+        let clock = LedgerClock::new(Stamp(123_456), BootTime(99), Rules::ALL);
         let due = clock.boot_at(Stamp(1_123_456));
         assert!(clock.stamp(due) >= Stamp(1_123_456));
     }

@@ -6,13 +6,13 @@
 
 #![expect(clippy::print_stdout, reason = "it prints tables")]
 
-use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply, Request};
+use ledger::entry::{ApplyResult, Entry, LogPos, NodeMessage, Op, Outcome, Reply, Request};
 use ledger::holder::{Decision, LeaseHolder, WaitId, WaitOutcome};
 use ledger::model::{BucketLimit, NodeId, PoolId, PoolLimits, Priority, Rate, Scope, ScopeKind, Spend, TenantLimits};
 use ledger::policy::{Config, Discipline, Policy};
 use ledger::rules::Rules;
 use ledger::state::State;
-use ledger::time::{Boot, LedgerClock, Stamp};
+use ledger::time::{BootTime, LedgerClock, Stamp};
 use std::collections::BTreeMap;
 
 const NODES: usize = 3;
@@ -39,7 +39,7 @@ struct Group {
     pool: PoolId,
     commit_us: u64,
     now_us: u64,
-    contacts: Vec<Contact>,
+    contacts: Vec<NodeMessage>,
     /// The end time and the replies of the round in flight.
     round: Option<(u64, Vec<Reply>)>,
     asked: usize,
@@ -54,7 +54,7 @@ impl Group {
             nodes: Vec::new(),
             state: State::new(Rules::ALL),
             policy: Policy::new(Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 }),
-            clock: LedgerClock::new(Stamp(0), Boot(0), Rules::ALL),
+            clock: LedgerClock::new(Stamp(0), BootTime(0), Rules::ALL),
             pool: PoolId::default(),
             commit_us,
             now_us: START_US,
@@ -64,7 +64,7 @@ impl Group {
             at_once: 0,
             waits_us: Vec::new(),
         };
-        group.policy.begin_term(1, Boot(START_US));
+        group.policy.start_term(1, BootTime(START_US));
         let set_pool = Op::SetPool { name: "m".into(), limits, request_us_max: 60 * SECOND_US };
         group.apply(vec![Op::Finalize { level: ledger::LEVEL }, set_pool]);
         let pool = group.state.pool("m", group.state.stamp()).expect("it was just made");
@@ -73,7 +73,7 @@ impl Group {
             let up = group.apply(vec![Op::NodeUp { node, boot_id: "boot".into(), life: 1 }]);
             let [Outcome::Up(incarnation)] = up.outcomes[..] else { panic!("{up:?}") };
             let mut holder = LeaseHolder::new(Rules::ALL);
-            holder.hold_all_kinds();
+            holder.enable_all_kinds();
             holder.node_up(node, incarnation, group.state.stamp());
             holder.set_pool(pool.id, pool.terms);
             group.nodes.push(Node { holder, waiting: BTreeMap::new() });
@@ -81,9 +81,9 @@ impl Group {
         group
     }
 
-    fn apply(&mut self, ops: Vec<Op>) -> Applied {
-        let at = LogPos { term: 1, index: self.state.at().index + 1 };
-        self.state.apply(at, &Entry { proposer_term: 1, stamp: self.clock.stamp(Boot(self.now_us)), ops })
+    fn apply(&mut self, ops: Vec<Op>) -> ApplyResult {
+        let at = LogPos { term: 1, index: self.state.last_applied().index + 1 };
+        self.state.apply(at, &Entry { proposer_term: 1, stamp: self.clock.stamp(BootTime(self.now_us)), ops })
     }
 
     /// Submits a request to the next node. The request completes as soon as it is admitted.
@@ -99,7 +99,7 @@ impl Group {
             replica: None,
         };
         let node = &mut self.nodes[self.asked % NODES];
-        match node.holder.admit(Boot(self.now_us), &request) {
+        match node.holder.admit(BootTime(self.now_us), &request) {
             Decision::Go(ticket) => {
                 self.at_once += 1;
                 node.holder.settle(ticket, request.spend);
@@ -111,10 +111,10 @@ impl Group {
 
     fn tick(&mut self) {
         self.now_us += TICK_US;
-        let now = Boot(self.now_us);
+        let now = BootTime(self.now_us);
         for reply in self.round.take_if(|(ends_us, _)| *ends_us <= now.0).into_iter().flat_map(|(_, replies)| replies) {
             let node = &mut self.nodes[reply.who.node.0 as usize];
-            for (id, outcome) in node.holder.reply(now, &reply) {
+            for (id, outcome) in node.holder.handle_reply(now, &reply) {
                 let WaitOutcome::Granted { ticket, .. } = outcome else { panic!("{outcome:?}") };
                 self.waits_us.extend(node.waiting.remove(&id).map(|since_us| now.0 - since_us));
                 node.holder.settle(ticket, Spend::tokens(SPEND));
@@ -122,9 +122,9 @@ impl Group {
         }
         for node in &mut self.nodes {
             while let Some(first) = node.waiting.first_entry().filter(|first| now.0 > first.get() + PATIENCE_US) {
-                node.holder.leave(first.remove_entry().0);
+                node.holder.cancel_wait(first.remove_entry().0);
             }
-            self.contacts.extend(node.holder.contact(now));
+            self.contacts.extend(node.holder.next_message(now));
         }
         if self.round.is_none() {
             let mut plan =

@@ -14,11 +14,11 @@ pub struct Price {
     /// The price of 1,000 output tokens, in nanodollars.
     pub output_nano_usd_per_1k: u64,
     /// The commission that the marketplace adds, in percent. Older marketplaces omit this field and charge 5%.
-    #[serde(default = "usual_percent")]
+    #[serde(default = "default_commission_percent")]
     pub commission_percent: u64,
 }
 
-fn usual_percent() -> u64 {
+fn default_commission_percent() -> u64 {
     COMMISSION_PERCENT
 }
 
@@ -39,7 +39,7 @@ pub struct Tokens {
 
 /// The balance changes that result from one response, in nanodollars. The three amounts sum to zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Shares {
+pub struct BalanceChanges {
     /// The buyer's payment, as a negative amount.
     pub buyer: i64,
     /// The amount that the supplier receives.
@@ -50,7 +50,7 @@ pub struct Shares {
 
 impl Price {
     /// Returns the supplier's cost for `tokens`, rounded to the nearest nanodollar.
-    pub fn of(self, tokens: Tokens) -> u64 {
+    pub fn cost(self, tokens: Tokens) -> u64 {
         let part = |tokens: u64, price: u64| u128::from(tokens) * u128::from(price);
         let thousandth = part(tokens.prompt, self.input_nano_usd_per_1k)
             .saturating_add(part(tokens.completion, self.output_nano_usd_per_1k));
@@ -82,11 +82,11 @@ impl Price {
     }
 
     /// Returns the balance changes for a response for which the supplier receives `cost`.
-    pub fn shares(self, cost: u64) -> Shares {
+    pub fn balance_changes(self, cost: u64) -> BalanceChanges {
         let whole = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX / 4);
         let supplier = whole(cost);
         let commission = whole(self.commission(cost));
-        Shares { buyer: -(supplier + commission), supplier, commission }
+        BalanceChanges { buyer: -(supplier + commission), supplier, commission }
     }
 
     /// Returns the higher of the input and output prices, in USD per million tokens. Offers are compared by this price.
@@ -103,14 +103,14 @@ mod tests {
     #[test]
     fn p3_bill_001_1500_tokens_at_8_usd_per_million_cost_0_012_plus_0_0006() {
         let price = Price { input_nano_usd_per_1k: 8_000_000, output_nano_usd_per_1k: 8_000_000, ..Price::default() };
-        let cost = price.of(Tokens { prompt: 1_000, completion: 500 });
+        let cost = price.cost(Tokens { prompt: 1_000, completion: 500 });
         assert_eq!((cost, price.commission(cost), price.total(cost)), (12_000_000, 600_000, 12_600_000));
     }
 
     #[test]
     fn p3_bill_002_a_100_usd_cost_charges_the_buyer_105_with_5_commission() {
         const DOLLAR: i64 = 1_000_000_000;
-        let shares = Price::default().shares(100 * DOLLAR.unsigned_abs());
+        let shares = Price::default().balance_changes(100 * DOLLAR.unsigned_abs());
         assert_eq!([shares.buyer, shares.supplier, shares.commission], [-105 * DOLLAR, 100 * DOLLAR, 5 * DOLLAR]);
     }
 
@@ -120,7 +120,7 @@ mod tests {
         #[test]
         fn shares_sum_to_zero_and_the_cost_within_a_budget_is_maximal(cost in 0..1_u64 << 50, commission_percent in 0..101_u64) {
             let price = Price { commission_percent, ..Price::default() };
-            let Shares { buyer, supplier, commission } = price.shares(cost);
+            let BalanceChanges { buyer, supplier, commission } = price.balance_changes(cost);
             prop_assert_eq!(buyer + supplier + commission, 0);
             let most = price.cost_within(cost);
             prop_assert!(price.total(most) <= cost && price.total(most + 1) > cost);

@@ -6,14 +6,14 @@ use crate::signing::{self, BadSignature, PublicKey, SigningKey};
 use serde::{Deserialize, Serialize};
 
 /// The lifetime of a regular pass.
-pub const VALID_S: u64 = 600;
+pub const LIFETIME_S: u64 = 600;
 
 /// The lifetime of the long-lived pass that a buyer keeps for marketplace outages. Both passes have the same ID, so
 /// they share one spending limit.
-pub const LASTING_S: u64 = 24 * 3_600;
+pub const LONG_LIFETIME_S: u64 = 24 * 3_600;
 
 /// The maximum tolerated clock skew between two gateways.
-const CLOCKS_S: u64 = 60;
+const CLOCK_SKEW_S: u64 = 60;
 
 /// The headers of a request that uses a pass: the pass, the request ID and the signature. The signature header has the
 /// form `TIMESTAMP.SIGNATURE`.
@@ -40,7 +40,7 @@ pub struct Pass {
 
 /// The reason that a request with a pass is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum PassError {
     /// The marketplace did not sign the pass.
     #[error("The marketplace pass does not have a valid signature.")]
     Forged,
@@ -72,8 +72,8 @@ pub struct Request<'a> {
 
 impl Pass {
     /// Signs the pass with the marketplace's key, and returns it as a token.
-    pub fn seal(&self, marketplace: &SigningKey) -> String {
-        marketplace.seal("pass", self)
+    pub fn sign(&self, marketplace: &SigningKey) -> String {
+        marketplace.sign_token("pass", self)
     }
 
     /// Decodes a pass, and verifies that it is valid for `endpoint` at `now_s`. The caller must check the model in the
@@ -81,12 +81,12 @@ impl Pass {
     ///
     /// # Errors
     /// Returns an error if the signature is invalid, the pass has expired or the pass is for another endpoint. See
-    /// [`Unfit`].
-    pub fn open(sealed: &str, marketplace: &PublicKey, endpoint: &str, now_s: u64) -> Result<Self, Unfit> {
-        let pass: Self = marketplace.open("pass", sealed).map_err(|BadSignature| Unfit::Forged)?;
+    /// [`PassError`].
+    pub fn verify(sealed: &str, marketplace: &PublicKey, endpoint: &str, now_s: u64) -> Result<Self, PassError> {
+        let pass: Self = marketplace.verify_token("pass", sealed).map_err(|BadSignature| PassError::Forged)?;
         match () {
-            () if pass.until_s.saturating_add(CLOCKS_S) < now_s => Err(Unfit::Over),
-            () if pass.endpoint != endpoint => Err(Unfit::Elsewhere),
+            () if pass.until_s.saturating_add(CLOCK_SKEW_S) < now_s => Err(PassError::Over),
+            () if pass.endpoint != endpoint => Err(PassError::Elsewhere),
             () => Ok(pass),
         }
     }
@@ -94,19 +94,19 @@ impl Pass {
     /// Verifies that the buyer of this pass signed `request` recently.
     ///
     /// # Errors
-    /// Returns [`Unfit::Unsigned`] if the request is for another pass, its timestamp is not current or its signature is
+    /// Returns [`PassError::Unsigned`] if the request is for another pass, its timestamp is not current or its signature is
     /// invalid.
-    pub fn check(&self, request: &Request<'_>, signature: &str, now_s: u64) -> Result<(), Unfit> {
-        if request.pass != self.id || request.at_s.abs_diff(now_s) > CLOCKS_S {
-            return Err(Unfit::Unsigned);
+    pub fn verify_request(&self, request: &Request<'_>, signature: &str, now_s: u64) -> Result<(), PassError> {
+        if request.pass != self.id || request.at_s.abs_diff(now_s) > CLOCK_SKEW_S {
+            return Err(PassError::Unsigned);
         }
-        request.is_signed(&self.buyer, signature).map_err(|BadSignature| Unfit::Unsigned)
+        request.verify_signature(&self.buyer, signature).map_err(|BadSignature| PassError::Unsigned)
     }
 }
 
 /// Returns the ID and expiration time of a pass without verifying its signature, or `None` if `sealed` is not a pass.
-pub fn content(sealed: &str) -> Option<(String, u64)> {
-    signing::content::<Pass>(sealed).map(|pass| (pass.id, pass.until_s))
+pub fn decode_unverified(sealed: &str) -> Option<(String, u64)> {
+    signing::decode_unverified::<Pass>(sealed).map(|pass| (pass.id, pass.until_s))
 }
 
 impl Request<'_> {
@@ -114,8 +114,8 @@ impl Request<'_> {
     ///
     /// # Errors
     /// Returns an error if the signature is invalid.
-    pub fn is_signed(&self, buyer: &PublicKey, signature: &str) -> Result<(), BadSignature> {
-        buyer.check("request", &[self.pass, self.id, self.body, &self.at_s.to_string()], signature)
+    pub fn verify_signature(&self, buyer: &PublicKey, signature: &str) -> Result<(), BadSignature> {
+        buyer.verify("request", &[self.pass, self.id, self.body, &self.at_s.to_string()], signature)
     }
 
     /// Signs the request with the buyer's key, and returns the [`HEADERS`] with their values. `sealed` is the pass as
@@ -140,39 +140,42 @@ mod tests {
 
     #[test]
     fn a_pass_is_valid_for_its_buyer_endpoint_and_model_until_it_expires() {
-        let marketplace = SigningKey::of(&[1; 32]);
-        let buyer = SigningKey::of(&[2; 32]);
+        let marketplace = SigningKey::from_seed(&[1; 32]);
+        let buyer = SigningKey::from_seed(&[2; 32]);
         let pass = Pass {
             id: "p1".to_owned(),
             endpoint: "https://gpu.example.org".to_owned(),
             model: "llama".to_owned(),
             price: Price::default(),
             max_nano_usd: 5,
-            buyer: buyer.public(),
-            until_s: NOW + VALID_S,
+            buyer: buyer.public_key(),
+            until_s: NOW + LIFETIME_S,
         };
-        let sealed = pass.seal(&marketplace);
+        let sealed = pass.sign(&marketplace);
         let open = |sealed: &str, key: &SigningKey, endpoint: &str, now_s: u64| {
-            Pass::open(sealed, &key.public(), endpoint, now_s)
+            Pass::verify(sealed, &key.public_key(), endpoint, now_s)
         };
         let here = "https://gpu.example.org";
         assert_eq!(open(&sealed, &marketplace, here, NOW), Ok(pass.clone()));
-        assert_eq!(open(&pass.seal(&buyer), &marketplace, here, NOW), Err(Unfit::Forged));
-        assert_eq!(open(&sealed, &marketplace, here, NOW + VALID_S + 61), Err(Unfit::Over));
-        assert_eq!(open(&sealed, &marketplace, "https://other.example.org", NOW), Err(Unfit::Elsewhere));
-        assert_eq!((content(&sealed), content("a.b")), (Some(("p1".to_owned(), pass.until_s)), None));
+        assert_eq!(open(&pass.sign(&buyer), &marketplace, here, NOW), Err(PassError::Forged));
+        assert_eq!(open(&sealed, &marketplace, here, NOW + LIFETIME_S + 61), Err(PassError::Over));
+        assert_eq!(open(&sealed, &marketplace, "https://other.example.org", NOW), Err(PassError::Elsewhere));
+        assert_eq!(
+            (decode_unverified(&sealed), decode_unverified("a.b")),
+            (Some(("p1".to_owned(), pass.until_s)), None)
+        );
 
         let request = Request { pass: "p1", id: "r1", body: "00ff", at_s: NOW };
         let signature = request.sign(&buyer);
-        assert_eq!(pass.check(&request, &signature, NOW + 5), Ok(()));
+        assert_eq!(pass.verify_request(&request, &signature, NOW + 5), Ok(()));
         for (other, now_s) in [
             (Request { id: "r2", ..request }, NOW),
             (Request { body: "00fe", ..request }, NOW),
             (Request { at_s: NOW + 1, ..request }, NOW),
             (request, NOW + 61),
         ] {
-            assert_eq!(pass.check(&other, &signature, now_s), Err(Unfit::Unsigned), "{other:?}");
+            assert_eq!(pass.verify_request(&other, &signature, now_s), Err(PassError::Unsigned), "{other:?}");
         }
-        assert_eq!(pass.check(&request, &request.sign(&marketplace), NOW), Err(Unfit::Unsigned));
+        assert_eq!(pass.verify_request(&request, &request.sign(&marketplace), NOW), Err(PassError::Unsigned));
     }
 }

@@ -29,7 +29,7 @@ impl Offer {
     }
 
     /// Orders the better offer first. Ties are broken by lower price, then by region and then by higher throughput.
-    pub fn better_first(&self, other: &Self) -> Ordering {
+    pub fn cmp_by_rank(&self, other: &Self) -> Ordering {
         // Round the scores so that floating-point errors do not break ties.
         let rounded = |offer: &Self| (offer.score() * 1e9).round();
         let by = |ours: f64, theirs: f64| ours.partial_cmp(&theirs).unwrap_or(Ordering::Equal);
@@ -55,7 +55,7 @@ mod tests {
     }
 
     fn first(offers: [&Offer; 2]) -> usize {
-        usize::from(offers[0].better_first(offers[1]) == Ordering::Greater)
+        usize::from(offers[0].cmp_by_rank(offers[1]) == Ordering::Greater)
     }
 
     #[test]

@@ -4,7 +4,7 @@ use crate::money::{Price, Tokens};
 use crate::signing::{BadSignature, PublicKey, SigningKey};
 
 /// The maximum difference between the costs that the two sides report, in percent.
-const ALIKE_PERCENT: u64 = 2;
+const TOLERANCE_PERCENT: u64 = 2;
 
 /// The outcome of settling a response that both sides have reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,10 +22,10 @@ pub enum Settlement {
 /// The costs can differ by at most 2%. If either side reports that the response was interrupted, they can differ by any
 /// amount, because only the supplier counted the tokens that were in transit.
 pub fn settle(price: Price, [buyer, supplier]: [Tokens; 2], is_cut: bool, left_nano_usd: u64) -> Settlement {
-    let [ours, theirs] = [price.of(buyer), price.of(supplier)];
+    let [ours, theirs] = [price.cost(buyer), price.cost(supplier)];
     let lower = ours.min(theirs);
     let higher = ours.max(theirs);
-    let is_alike = u128::from(higher - lower) * 100 <= u128::from(higher) * u128::from(ALIKE_PERCENT);
+    let is_alike = u128::from(higher - lower) * 100 <= u128::from(higher) * u128::from(TOLERANCE_PERCENT);
     let cost = if price.total(lower) <= left_nano_usd { lower } else { price.cost_within(left_nano_usd) };
     match (is_alike, is_cut) {
         (true, _) => Settlement::Paid(cost),
@@ -44,7 +44,7 @@ pub fn sign_receipt(buyer: &SigningKey, request: &str, pass: &str, tokens: Token
 ///
 /// # Errors
 /// Returns an error if `buyer` did not sign the receipt, or signed different values.
-pub fn check_receipt(
+pub fn verify_receipt(
     buyer: &PublicKey,
     request: &str,
     pass: &str,
@@ -52,7 +52,7 @@ pub fn check_receipt(
     signature: &str,
 ) -> Result<(), BadSignature> {
     let [prompt, completion] = [tokens.prompt, tokens.completion].map(|tokens| tokens.to_string());
-    buyer.check("receipt", &[request, pass, &prompt, &completion], signature)
+    buyer.verify("receipt", &[request, pass, &prompt, &completion], signature)
 }
 
 #[cfg(test)]
@@ -93,10 +93,10 @@ mod tests {
 
     #[test]
     fn a_receipt_is_bound_to_one_request_and_its_token_counts() {
-        let buyer = SigningKey::of(&[3; 32]);
+        let buyer = SigningKey::from_seed(&[3; 32]);
         let receipt = sign_receipt(&buyer, "r", "p", tokens(5));
-        assert_eq!(check_receipt(&buyer.public(), "r", "p", tokens(5), &receipt), Ok(()));
-        assert_eq!(check_receipt(&buyer.public(), "r", "p", tokens(6), &receipt), Err(BadSignature));
-        assert_eq!(check_receipt(&buyer.public(), "r2", "p", tokens(5), &receipt), Err(BadSignature));
+        assert_eq!(verify_receipt(&buyer.public_key(), "r", "p", tokens(5), &receipt), Ok(()));
+        assert_eq!(verify_receipt(&buyer.public_key(), "r", "p", tokens(6), &receipt), Err(BadSignature));
+        assert_eq!(verify_receipt(&buyer.public_key(), "r2", "p", tokens(5), &receipt), Err(BadSignature));
     }
 }

@@ -23,22 +23,22 @@ impl fmt::Debug for SigningKey {
 
 impl SigningKey {
     /// Creates a key from a random 32-byte seed.
-    pub fn of(seed: &[u8; 32]) -> Self {
+    pub fn from_seed(seed: &[u8; 32]) -> Self {
         Self(Ed25519KeyPair::from_seed_unchecked(seed).expect("any 32 bytes are a seed"))
     }
 
     /// Returns the public key that verifies this key's signatures.
-    pub fn public(&self) -> PublicKey {
+    pub fn public_key(&self) -> PublicKey {
         PublicKey(self.0.public_key().as_ref().try_into().expect("a public key has 32 bytes"))
     }
 
     /// Signs a list of strings for a purpose. The encoding is unambiguous, so no other list produces the same message.
     pub fn sign(&self, purpose: &str, words: &[&str]) -> String {
-        BASE64.encode(self.0.sign(joined(purpose, words).as_bytes()))
+        BASE64.encode(self.0.sign(encode_message(purpose, words).as_bytes()))
     }
 
     /// Serializes and signs `value` as a compact token.
-    pub fn seal<T: Serialize>(&self, purpose: &str, value: &T) -> String {
+    pub fn sign_token<T: Serialize>(&self, purpose: &str, value: &T) -> String {
         let head = BASE64.encode(format!(r#"{{"alg":"EdDSA","typ":"{purpose}"}}"#));
         let body = BASE64.encode(serde_json::to_vec(value).expect("what is sealed has no odd keys"));
         let signature = BASE64.encode(self.0.sign(format!("{head}.{body}").as_bytes()));
@@ -64,34 +64,34 @@ impl PublicKey {
     ///
     /// # Errors
     /// Returns an error if `signature` is not this key's signature of `purpose` and `words`.
-    pub fn check(&self, purpose: &str, words: &[&str], signature: &str) -> Result<(), BadSignature> {
-        self.check_bytes(joined(purpose, words).as_bytes(), signature)
+    pub fn verify(&self, purpose: &str, words: &[&str], signature: &str) -> Result<(), BadSignature> {
+        self.verify_bytes(encode_message(purpose, words).as_bytes(), signature)
     }
 
-    /// Verifies and decodes a token that [`SigningKey::seal`] created.
+    /// Verifies and decodes a token that [`SigningKey::sign_token`] created.
     ///
     /// # Errors
     /// Returns an error if the token is malformed, was not signed by this key or was signed for another purpose.
-    pub fn open<T: DeserializeOwned>(&self, purpose: &str, sealed: &str) -> Result<T, BadSignature> {
+    pub fn verify_token<T: DeserializeOwned>(&self, purpose: &str, sealed: &str) -> Result<T, BadSignature> {
         let (signed, signature) = sealed.rsplit_once('.').ok_or(BadSignature)?;
-        self.check_bytes(signed.as_bytes(), signature)?;
+        self.verify_bytes(signed.as_bytes(), signature)?;
         let (head, body) = signed.split_once('.').ok_or(BadSignature)?;
         let decoded = |text: &str| BASE64.decode(text).map_err(|_| BadSignature);
-        let head: Head = serde_json::from_slice(&decoded(head)?).map_err(|_| BadSignature)?;
+        let head: TokenHeader = serde_json::from_slice(&decoded(head)?).map_err(|_| BadSignature)?;
         if head.typ != purpose {
             return Err(BadSignature);
         }
         serde_json::from_slice(&decoded(body)?).map_err(|_| BadSignature)
     }
 
-    fn check_bytes(&self, text: &[u8], signature: &str) -> Result<(), BadSignature> {
+    fn verify_bytes(&self, text: &[u8], signature: &str) -> Result<(), BadSignature> {
         let signature = BASE64.decode(signature).map_err(|_| BadSignature)?;
         UnparsedPublicKey::new(&ED25519, self.0).verify(text, &signature).map_err(|_| BadSignature)
     }
 }
 
 /// Decodes the payload of a token without verifying its signature.
-pub(crate) fn content<T: DeserializeOwned>(sealed: &str) -> Option<T> {
+pub(crate) fn decode_unverified<T: DeserializeOwned>(sealed: &str) -> Option<T> {
     let body = sealed.split('.').nth(1)?;
     serde_json::from_slice(&BASE64.decode(body).ok()?).ok()
 }
@@ -123,12 +123,12 @@ impl<'de> Deserialize<'de> for PublicKey {
 }
 
 #[derive(Deserialize)]
-struct Head {
+struct TokenHeader {
     typ: String,
 }
 
 /// Joins the purpose and the words into one message, prefixing each with its length.
-fn joined(purpose: &str, words: &[&str]) -> String {
+fn encode_message(purpose: &str, words: &[&str]) -> String {
     std::iter::once(&purpose).chain(words).map(|word| format!("{}:{word}\n", word.len())).collect()
 }
 
@@ -138,28 +138,29 @@ mod tests {
 
     #[test]
     fn a_signature_verifies_only_with_the_same_message_purpose_and_key() {
-        let key = SigningKey::of(&[7; 32]);
+        let key = SigningKey::from_seed(&[7; 32]);
         let signature = key.sign("receipt", &["a", "bc"]);
-        let check = |key: &SigningKey, purpose: &str, words: &[&str]| key.public().check(purpose, words, &signature);
+        let check =
+            |key: &SigningKey, purpose: &str, words: &[&str]| key.public_key().verify(purpose, words, &signature);
         assert_eq!(check(&key, "receipt", &["a", "bc"]), Ok(()));
         for words in [&["ab", "c"][..], &["a", "bc", ""], &["a"]] {
             assert_eq!(check(&key, "receipt", words), Err(BadSignature));
         }
         assert_eq!(check(&key, "request", &["a", "bc"]), Err(BadSignature));
-        assert_eq!(check(&SigningKey::of(&[8; 32]), "receipt", &["a", "bc"]), Err(BadSignature));
+        assert_eq!(check(&SigningKey::from_seed(&[8; 32]), "receipt", &["a", "bc"]), Err(BadSignature));
     }
 
     #[test]
     fn a_signed_token_verifies_only_intact_and_for_its_purpose() {
-        let key = SigningKey::of(&[7; 32]);
-        let sealed = key.seal("pass", &("a", 5));
-        assert_eq!(key.public().open::<(String, u8)>("pass", &sealed), Ok(("a".to_owned(), 5)));
-        assert_eq!(key.public().open::<(String, u8)>("other", &sealed), Err(BadSignature));
+        let key = SigningKey::from_seed(&[7; 32]);
+        let sealed = key.sign_token("pass", &("a", 5));
+        assert_eq!(key.public_key().verify_token::<(String, u8)>("pass", &sealed), Ok(("a".to_owned(), 5)));
+        assert_eq!(key.public_key().verify_token::<(String, u8)>("other", &sealed), Err(BadSignature));
         for at in [3, sealed.len() / 2, sealed.len() - 3] {
             let mut changed = sealed.clone().into_bytes();
             changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
             let changed = String::from_utf8(changed).unwrap();
-            assert_eq!(key.public().open::<(String, u8)>("pass", &changed), Err(BadSignature), "{at}");
+            assert_eq!(key.public_key().verify_token::<(String, u8)>("pass", &changed), Err(BadSignature), "{at}");
         }
     }
 
@@ -171,6 +172,9 @@ mod tests {
             0xc5, 0x69, 0x7b, 0x32, 0x69, 0x19, 0x70, 0x3b, 0xac, 0x03, 0x1c, 0xae, 0x7f, 0x60,
         ];
         // RFC 8037, appendix A.2, has the same key in base64url.
-        assert_eq!(SigningKey::of(&seed).public().to_string(), "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo");
+        assert_eq!(
+            SigningKey::from_seed(&seed).public_key().to_string(),
+            "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
+        );
     }
 }

@@ -27,13 +27,13 @@ const VENDORS: [&str; 22] = [
 ];
 
 /// Returns the domain of the commercial provider that `host` belongs to, if any.
-pub fn vendor_of(host: &str) -> Option<&'static str> {
+pub fn find_vendor(host: &str) -> Option<&'static str> {
     let host = host.trim_end_matches('.').to_lowercase();
-    VENDORS.into_iter().find(|domain| is_below(&host, domain))
+    VENDORS.into_iter().find(|domain| is_in_domain(&host, domain))
 }
 
 /// Returns whether the lowercase `host` is `domain` or one of its subdomains.
-pub fn is_below(host: &str, domain: &str) -> bool {
+pub fn is_in_domain(host: &str, domain: &str) -> bool {
     host == domain || host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
 }
 
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn a_vendors_hosts_are_its_subdomains() {
-        assert_eq!(vendor_of("API.OpenAI.com."), Some("openai.com"));
-        assert_eq!(vendor_of("notopenai.com"), None);
+        assert_eq!(find_vendor("API.OpenAI.com."), Some("openai.com"));
+        assert_eq!(find_vendor("notopenai.com"), None);
     }
 }

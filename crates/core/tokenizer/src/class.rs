@@ -29,11 +29,11 @@ impl Class {
     }
 
     /// Returns whether this class is one of the classes in `any`.
-    pub(crate) fn is(self, any: Self) -> bool {
+    pub(crate) fn intersects(self, any: Self) -> bool {
         self.0 & any.0 != 0
     }
 
-    pub(crate) fn of(char: char) -> Self {
+    pub(crate) fn from_char(char: char) -> Self {
         match char {
             'a'..='z' => Self::LOWER,
             'A'..='Z' => Self::UPPER,
@@ -43,11 +43,11 @@ impl Class {
             _ if char.is_whitespace() => Self::SPACE,
             // CJK ideographs and Hangul syllables make up most caseless text.
             '\u{3400}'..='\u{4dbf}' | '\u{4e00}'..='\u{9fff}' | '\u{ac00}'..='\u{d7a3}' => Self::CASELESS,
-            _ => Self::of_category(char.general_category()),
+            _ => Self::from_category(char.general_category()),
         }
     }
 
-    fn of_category(category: GeneralCategory) -> Self {
+    fn from_category(category: GeneralCategory) -> Self {
         use GeneralCategory as Is;
         match category {
             Is::UppercaseLetter | Is::TitlecaseLetter => Self::UPPER,

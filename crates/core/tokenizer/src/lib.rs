@@ -38,7 +38,7 @@ impl Vocabulary {
     }
 
     /// Decodes tokens to text, replacing invalid UTF-8. Tokens outside the vocabulary are skipped.
-    pub fn text(self, tokens: &[u32]) -> String {
+    pub fn decode(self, tokens: &[u32]) -> String {
         let table: &Table = match self {
             Self::O200kBase => &O200K,
             Self::Cl100kBase => &CL100K,

@@ -1,41 +1,41 @@
 //! Applies byte pair encoding to one piece of text. The adjacent parts whose concatenation has the lowest rank are
 //! merged, until no more parts can be merged.
 
-use crate::table::{NONE, Table};
+use crate::table::{NO_RANK, Table};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// The maximum length of a piece for which a linear search for the lowest rank is used. Up to this length, the search
 /// is faster than maintaining a heap.
-const SHORT: usize = 64;
+const SHORT_BYTES_MAX: usize = 64;
 
 /// Counts the tokens of a piece.
 pub(crate) fn count(table: &Table, piece: &[u8]) -> usize {
     match piece.len() {
         0 | 1 => piece.len(),
-        _ if table.rank(piece) != NONE => 1,
-        2..=SHORT => count_short(table, piece),
+        _ if table.rank(piece) != NO_RANK => 1,
+        2..=SHORT_BYTES_MAX => count_short(table, piece),
         _ => count_long(table, piece),
     }
 }
 
 pub(crate) fn count_short(table: &Table, piece: &[u8]) -> usize {
     // Track the start of each part, and the rank that results from merging it with the next part.
-    let mut starts = [0_u8; SHORT + 1];
-    let mut ranks = [NONE; SHORT + 1];
+    let mut starts = [0_u8; SHORT_BYTES_MAX + 1];
+    let mut ranks = [NO_RANK; SHORT_BYTES_MAX + 1];
     let mut parts = piece.len();
     for at in 0..=parts {
         starts[at] = at as u8;
-        ranks[at] = piece.get(at..at + 2).map_or(NONE, |pair| table.rank(pair));
+        ranks[at] = piece.get(at..at + 2).map_or(NO_RANK, |pair| table.rank(pair));
     }
     loop {
         let lowest = ranks[..parts].iter().enumerate().min_by_key(|&(_, rank)| rank);
-        let Some((at, _)) = lowest.filter(|&(_, &rank)| rank != NONE) else { return parts };
+        let Some((at, _)) = lowest.filter(|&(_, &rank)| rank != NO_RANK) else { return parts };
         starts.copy_within(at + 2..=parts, at + 1);
         ranks.copy_within(at + 2..=parts, at + 1);
         parts -= 1;
         let union = |at: usize| {
-            let end = if at + 2 <= parts { starts[at + 2] } else { return NONE };
+            let end = if at + 2 <= parts { starts[at + 2] } else { return NO_RANK };
             table.rank(&piece[usize::from(starts[at])..usize::from(end)])
         };
         ranks[at] = union(at);
@@ -58,13 +58,13 @@ struct Part {
 
 pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
     let mut parts: Vec<Part> =
-        (0..piece.len()).map(|at| Part { before: at.saturating_sub(1), end: at + 1, rank: NONE }).collect();
+        (0..piece.len()).map(|at| Part { before: at.saturating_sub(1), end: at + 1, rank: NO_RANK }).collect();
     let mut lowest = BinaryHeap::with_capacity(piece.len());
     // Records the rank that results from merging a part with the next part.
     let note = |parts: &mut [Part], lowest: &mut BinaryHeap<Reverse<(u32, usize)>>, at: usize| {
         let end = parts.get(parts[at].end).map(|next| next.end);
-        parts[at].rank = end.map_or(NONE, |end| table.rank(&piece[at..end]));
-        if parts[at].rank != NONE {
+        parts[at].rank = end.map_or(NO_RANK, |end| table.rank(&piece[at..end]));
+        if parts[at].rank != NO_RANK {
             lowest.push(Reverse((parts[at].rank, at)));
         }
     };
@@ -77,7 +77,7 @@ pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
         }
         let next = parts[at].end;
         let end = parts[next].end;
-        parts[next].rank = NONE;
+        parts[next].rank = NO_RANK;
         parts[at].end = end;
         if let Some(behind) = parts.get_mut(end) {
             behind.before = at;

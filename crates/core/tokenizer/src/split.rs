@@ -6,36 +6,40 @@
 use crate::class::Class;
 
 /// The classes that cannot be the leading character before a word's letters. Line breaks are excluded separately.
-const NO_LEAD: Class = Class::LETTER.or(Class::NUMBER);
+const NON_LEADING: Class = Class::LETTER.or(Class::NUMBER);
 /// The classes of the letters that can start a word in `o200k_base`.
-const HEAD: Class = Class::UPPER.or(Class::CASELESS).or(Class::MARK);
+const WORD_START: Class = Class::UPPER.or(Class::CASELESS).or(Class::MARK);
 /// The classes of the letters that can end a word in `o200k_base`.
-const TAIL: Class = Class::LOWER.or(Class::CASELESS).or(Class::MARK);
+const WORD_END: Class = Class::LOWER.or(Class::CASELESS).or(Class::MARK);
 /// The classes that cannot be part of a run of symbols.
-const NO_SIGN: Class = Class::SPACE.or(Class::LETTER).or(Class::NUMBER);
+const NON_SYMBOL: Class = Class::SPACE.or(Class::LETTER).or(Class::NUMBER);
 
 /// Splits `text` into pieces for `cl100k_base`.
 pub(crate) fn cl100k(text: &str) -> impl Iterator<Item = &str> {
-    pieces(text, |rest, first| {
+    split_with(text, |rest, first| {
         let ended = |end: usize| (end > 0).then_some(end);
-        ended(contraction(rest)).or_else(|| plain_word(rest, first)).or_else(|| signs(rest, is_line_end))
+        ended(match_contraction(rest))
+            .or_else(|| match_plain_word(rest, first))
+            .or_else(|| match_symbols(rest, is_line_end))
     })
 }
 
 /// Splits `text` into pieces for `o200k_base`.
 pub(crate) fn o200k(text: &str) -> impl Iterator<Item = &str> {
-    pieces(text, |rest, first| cased_word(rest, first).or_else(|| signs(rest, |char| is_line_end(char) || char == '/')))
+    split_with(text, |rest, first| {
+        match_cased_word(rest, first).or_else(|| match_symbols(rest, |char| is_line_end(char) || char == '/'))
+    })
 }
 
 /// Iterates over the pieces of `text`. `own` matches the pieces that are specific to a vocabulary. Both vocabularies
 /// split numbers and whitespace in the same way.
-fn pieces<'a>(text: &'a str, own: impl Fn(&'a str, char) -> Option<usize>) -> impl Iterator<Item = &'a str> {
+fn split_with<'a>(text: &'a str, own: impl Fn(&'a str, char) -> Option<usize>) -> impl Iterator<Item = &'a str> {
     let mut rest = text;
     std::iter::from_fn(move || {
         let first = rest.chars().next()?;
-        let end = own(rest, first).unwrap_or_else(|| match Class::of(first) {
-            Class::NUMBER => number(rest),
-            _ => space(rest),
+        let end = own(rest, first).unwrap_or_else(|| match Class::from_char(first) {
+            Class::NUMBER => match_number(rest),
+            _ => match_whitespace(rest),
         });
         let (piece, left) = rest.split_at(end);
         rest = left;
@@ -48,16 +52,16 @@ fn is_line_end(char: char) -> bool {
 }
 
 /// Returns the length in bytes of the longest prefix of `text` whose characters satisfy `is`.
-fn run(text: &str, is: impl Fn(char) -> bool) -> usize {
+fn run_len(text: &str, is: impl Fn(char) -> bool) -> usize {
     text.char_indices().find(|&(_, char)| !is(char)).map_or(text.len(), |(at, _)| at)
 }
 
-fn run_of(text: &str, any: Class) -> usize {
-    run(text, |char| Class::of(char).is(any))
+fn class_run_len(text: &str, any: Class) -> usize {
+    run_len(text, |char| Class::from_char(char).intersects(any))
 }
 
 /// Returns the length of the match of `(?i:'s|'t|'re|'ve|'m|'ll|'d)`, or 0 if there is no match.
-fn contraction(text: &str) -> usize {
+fn match_contraction(text: &str) -> usize {
     let Some(rest) = text.strip_prefix('\'') else { return 0 };
     let mut chars = rest.chars();
     match (chars.next(), chars.next()) {
@@ -71,15 +75,15 @@ fn contraction(text: &str) -> usize {
 
 /// Returns the offsets at which a word's letters can start: after a leading character that is not part of the word, or
 /// at 0.
-fn starts(first: char) -> [Option<usize>; 2] {
-    let leads = !is_line_end(first) && !Class::of(first).is(NO_LEAD);
+fn word_starts(first: char) -> [Option<usize>; 2] {
+    let leads = !is_line_end(first) && !Class::from_char(first).intersects(NON_LEADING);
     [leads.then_some(first.len_utf8()), Some(0)]
 }
 
 /// Matches `[^\r\n\p{L}\p{N}]?\p{L}+`.
-fn plain_word(text: &str, first: char) -> Option<usize> {
-    starts(first).into_iter().flatten().find_map(|start| {
-        let letters = run_of(&text[start..], Class::LETTER);
+fn match_plain_word(text: &str, first: char) -> Option<usize> {
+    word_starts(first).into_iter().flatten().find_map(|start| {
+        let letters = class_run_len(&text[start..], Class::LETTER);
         (letters > 0).then_some(start + letters)
     })
 }
@@ -90,48 +94,48 @@ fn plain_word(text: &str, first: char) -> Option<usize> {
 /// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+(?i:'s|'t|'re|'ve|'m|'ll|'d)?`. The
 /// second alternative is
 /// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]+[\p{Ll}\p{Lm}\p{Lo}\p{M}]*(?i:'s|'t|'re|'ve|'m|'ll|'d)?`.
-fn cased_word(text: &str, first: char) -> Option<usize> {
-    let from = || starts(first).into_iter().flatten();
-    let with_tail = from().find_map(|start| Some(start + head_and_tail(&text[start..])?));
+fn match_cased_word(text: &str, first: char) -> Option<usize> {
+    let from = || word_starts(first).into_iter().flatten();
+    let with_tail = from().find_map(|start| Some(start + match_upper_then_lower(&text[start..])?));
     // If the first alternative failed, no tail character follows the head, so only the head needs to be matched.
     let end = with_tail.or_else(|| {
         from().find_map(|start| {
-            let head = run_of(&text[start..], HEAD);
+            let head = class_run_len(&text[start..], WORD_START);
             (head > 0).then_some(start + head)
         })
     })?;
-    Some(end + contraction(&text[end..]))
+    Some(end + match_contraction(&text[end..]))
 }
 
 /// Matches `[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+`.
-fn head_and_tail(text: &str) -> Option<usize> {
-    let head = run_of(text, HEAD);
-    let tail = run_of(&text[head..], TAIL);
+fn match_upper_then_lower(text: &str) -> Option<usize> {
+    let head = class_run_len(text, WORD_START);
+    let tail = class_run_len(&text[head..], WORD_END);
     if tail > 0 {
         return Some(head + tail);
     }
     // Backtrack: the match ends after the last character of the head that is also a valid tail.
-    let last = text[..head].char_indices().rev().find(|&(_, char)| Class::of(char).is(TAIL));
+    let last = text[..head].char_indices().rev().find(|&(_, char)| Class::from_char(char).intersects(WORD_END));
     last.map(|(at, char)| at + char.len_utf8())
 }
 
 /// Matches ` ?[^\s\p{L}\p{N}]+` and any subsequent characters that satisfy `follows`.
-fn signs(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
+fn match_symbols(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
     let start = usize::from(text.starts_with(' '));
-    let signs = run(&text[start..], |char| !Class::of(char).is(NO_SIGN));
+    let signs = run_len(&text[start..], |char| !Class::from_char(char).intersects(NON_SYMBOL));
     let end = start + signs;
-    (signs > 0).then(|| end + run(&text[end..], follows))
+    (signs > 0).then(|| end + run_len(&text[end..], follows))
 }
 
 /// Matches `\p{N}{1,3}`.
-fn number(text: &str) -> usize {
-    let digits = text.chars().take(3).take_while(|&char| Class::of(char) == Class::NUMBER);
+fn match_number(text: &str) -> usize {
+    let digits = text.chars().take(3).take_while(|&char| Class::from_char(char) == Class::NUMBER);
     digits.map(char::len_utf8).sum()
 }
 
 /// Matches `\s*[\r\n]+|\s+(?!\S)|\s+`.
-fn space(text: &str) -> usize {
-    let end = run_of(text, Class::SPACE);
+fn match_whitespace(text: &str) -> usize {
+    let end = class_run_len(text, Class::SPACE);
     if let Some(line_end) = text[..end].rfind(['\r', '\n']) {
         return line_end + 1;
     }

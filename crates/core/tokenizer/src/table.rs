@@ -18,7 +18,7 @@ pub(crate) struct Table {
 }
 
 /// The rank of a byte sequence that is not a token.
-pub(crate) const NONE: u32 = u32::MAX;
+pub(crate) const NO_RANK: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
@@ -43,14 +43,15 @@ impl Table {
         };
         let count = starts().count();
         let slots = vec![Slot::default(); (count * 2).next_power_of_two()].into();
-        let mut table = Self { tokens, slots, pairs: vec![NONE; 1 << 16].into(), longest: 0, starts: OnceLock::new() };
+        let mut table =
+            Self { tokens, slots, pairs: vec![NO_RANK; 1 << 16].into(), longest: 0, starts: OnceLock::new() };
         for (rank, range) in (0..).zip(starts()) {
             table.longest = table.longest.max(range.len());
             if let &[first, second] = &tokens[range.clone()] {
-                table.pairs[pair(first, second)] = rank;
+                table.pairs[pair_index(first, second)] = rank;
             }
             let hash = hash(&tokens[range.clone()]);
-            let mut place = table.place(hash);
+            let mut place = table.slot_index(hash);
             while table.slots[place].at != 0 {
                 place = (place + 1) & (table.slots.len() - 1);
             }
@@ -60,20 +61,20 @@ impl Table {
         table
     }
 
-    /// Returns the rank of the token with these bytes, or [`NONE`].
+    /// Returns the rank of the token with these bytes, or [`NO_RANK`].
     pub(crate) fn rank(&self, bytes: &[u8]) -> u32 {
         if let &[first, second] = bytes {
-            return self.pairs[pair(first, second)];
+            return self.pairs[pair_index(first, second)];
         }
         if bytes.len() > self.longest {
-            return NONE;
+            return NO_RANK;
         }
         let hash = hash(bytes);
-        let mut place = self.place(hash);
+        let mut place = self.slot_index(hash);
         loop {
             let slot = self.slots[place];
             if slot.at == 0 {
-                return NONE;
+                return NO_RANK;
             }
             if slot.tag == tag(hash) && self.token(slot.at) == bytes {
                 return slot.rank;
@@ -98,13 +99,13 @@ impl Table {
         &self.tokens[start..start + usize::from(self.tokens[start - 1])]
     }
 
-    fn place(&self, hash: u64) -> usize {
+    fn slot_index(&self, hash: u64) -> usize {
         // Use the lower half of the hash, because the upper half is the tag.
         hash as u32 as usize & (self.slots.len() - 1)
     }
 }
 
-fn pair(first: u8, second: u8) -> usize {
+fn pair_index(first: u8, second: u8) -> usize {
     usize::from(u16::from_le_bytes([first, second]))
 }
 

@@ -142,7 +142,7 @@ proptest! {
 #[test]
 fn tokens_decode_to_their_text() {
     // These are the tokens that tiktoken's `encode` returns for "hello world".
-    assert_eq!(Vocabulary::Cl100kBase.text(&[15_339, 1_917]), "hello world");
-    assert_eq!(Vocabulary::O200kBase.text(&[24_912, 2_375]), "hello world");
-    assert_eq!(Vocabulary::Cl100kBase.text(&[u32::MAX]), "");
+    assert_eq!(Vocabulary::Cl100kBase.decode(&[15_339, 1_917]), "hello world");
+    assert_eq!(Vocabulary::O200kBase.decode(&[24_912, 2_375]), "hello world");
+    assert_eq!(Vocabulary::Cl100kBase.decode(&[u32::MAX]), "");
 }

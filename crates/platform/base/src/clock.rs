@@ -8,10 +8,10 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-/// The offset of the majority's wall clock from this machine's boot clock, in microseconds, or [`NOBODYS`] while the
+/// The offset of the majority's wall clock from this machine's boot clock, in microseconds, or [`UNKNOWN_OFFSET`] while the
 /// offset is unknown.
-static AGREED: AtomicI64 = AtomicI64::new(NOBODYS);
-const NOBODYS: i64 = i64::MIN;
+static CLUSTER_OFFSET_US: AtomicI64 = AtomicI64::new(UNKNOWN_OFFSET);
+const UNKNOWN_OFFSET: i64 = i64::MIN;
 
 /// Returns the time on the machine's boot clock.
 ///
@@ -45,18 +45,18 @@ pub fn wall_us() -> u64 {
 ///
 /// The agreed time advances with the boot clock, so setting this machine's wall clock does not change it. If there is
 /// no agreed time, this function returns the local wall-clock time.
-pub fn agreed_us() -> u64 {
-    match AGREED.load(Ordering::Relaxed) {
-        NOBODYS => wall_us(),
+pub fn cluster_wall_us() -> u64 {
+    match CLUSTER_OFFSET_US.load(Ordering::Relaxed) {
+        UNKNOWN_OFFSET => wall_us(),
         beyond_us => boot_us().saturating_add_signed(beyond_us),
     }
 }
 
 /// Records how far the majority's wall clock is ahead of the local wall clock. Pass `None` to use the local wall clock.
-pub fn agree(ahead_us: Option<i64>) {
+pub fn set_cluster_offset(ahead_us: Option<i64>) {
     let beyond_us =
         ahead_us.map(|ahead_us| wall_us().saturating_add_signed(ahead_us).cast_signed() - boot_us().cast_signed());
-    AGREED.store(beyond_us.unwrap_or(NOBODYS), Ordering::Relaxed);
+    CLUSTER_OFFSET_US.store(beyond_us.unwrap_or(UNKNOWN_OFFSET), Ordering::Relaxed);
 }
 
 /// Returns the ID of the machine's current boot, which distinguishes a process restart from a reboot.

@@ -60,6 +60,23 @@ pub fn time(wall_us: u64) -> String {
     format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second())
 }
 
+/// Returns the label for a usage record's status. There, `refused` is a provider's 4xx, not a rejection by the gateway.
+pub fn usage_status(status: &str) -> &str {
+    attempt_outcome(if status == "refused" { "failed" } else { status })
+}
+
+/// Returns the label for an attempt's outcome in the explanation of a request.
+pub fn attempt_outcome(outcome: &str) -> &str {
+    match outcome {
+        "refused" => "rejected",
+        "failed" => "upstream error",
+        "cut" => "interrupted",
+        "unreached" => "provider unreachable",
+        "left" => "client disconnected",
+        other => other,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

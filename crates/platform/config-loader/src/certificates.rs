@@ -3,17 +3,17 @@
 //! Startup does not need this check. A node with an expired certificate still starts, and loads a new certificate when
 //! one appears.
 
-use super::{Fault, Loaded, placed};
+use super::{Fault, LoadedConfig, add_line_numbers};
 use base::Problem;
-use raft::group::certificates::{Ending, Nearness, check_files};
+use raft::group::certificates::{CertExpiry, ExpiryStatus, check_files};
 
 /// Returns the current certificate problems as errors, and upcoming problems as warnings.
-pub fn check(loaded: &Loaded) -> (Vec<Fault>, Vec<Fault>) {
-    let (faults, warnings) = found(loaded);
-    (placed(faults, &loaded.lines), placed(warnings, &loaded.lines))
+pub fn check(loaded: &LoadedConfig) -> (Vec<Fault>, Vec<Fault>) {
+    let (faults, warnings) = find_problems(loaded);
+    (add_line_numbers(faults, &loaded.lines), add_line_numbers(warnings, &loaded.lines))
 }
 
-fn found(loaded: &Loaded) -> (Vec<Fault>, Vec<Fault>) {
+fn find_problems(loaded: &LoadedConfig) -> (Vec<Fault>, Vec<Fault>) {
     let fault = |problem| loaded.fault(problem);
     let config = &loaded.config.raft;
     let Some(files) = config.tls_files() else { return Default::default() };
@@ -30,9 +30,9 @@ fn found(loaded: &Loaded) -> (Vec<Fault>, Vec<Fault>) {
         Ok(endings) => endings,
         Err(problem) => return (vec![fault(problem)], Vec::new()),
     };
-    let near = endings.into_iter().filter(|ending| ending.nearness() != Nearness::Far);
-    let (past, soon): (Vec<_>, Vec<_>) = near.partition(|ending| ending.nearness() == Nearness::Past);
-    let faults = |endings: Vec<Ending>| {
+    let near = endings.into_iter().filter(|ending| ending.expiry_status() != ExpiryStatus::Far);
+    let (past, soon): (Vec<_>, Vec<_>) = near.partition(|ending| ending.expiry_status() == ExpiryStatus::Past);
+    let faults = |endings: Vec<CertExpiry>| {
         endings.iter().map(|ending| fault(Problem::new(ending.key, ending.to_string()))).collect()
     };
     (faults(past), faults(soon))

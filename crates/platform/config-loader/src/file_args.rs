@@ -1,6 +1,6 @@
 //! The `--config` and `--env` options, which `gatewayd` and `gateway` share.
 
-use crate::{Fault, Loaded, Sources, find_file, load};
+use crate::{Fault, LoadedConfig, Sources, find_file, load};
 use clap::Args;
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ pub struct FileArgs {
 
 impl FileArgs {
     /// Loads and validates the configuration. On failure, returns one message per problem.
-    pub fn load(&self) -> Result<Loaded, Vec<String>> {
+    pub fn load(&self) -> Result<LoadedConfig, Vec<String>> {
         let file = find_file(self.config.as_deref(), &self.env).map_err(|fault| vec![fault.to_string()])?;
         let sources = Sources { file: Some(file), environment: std::env::vars_os().collect(), flags: Vec::new() };
         load(&sources).map_err(|faults| faults.iter().map(Fault::to_string).collect())

@@ -1,7 +1,7 @@
 //! One layer of configuration, flattened to single settings: a file, the environment, or command-line flags.
 
 use super::schema::Schema;
-use super::{Fault, Layer, key_of, legacy_keys, syntax};
+use super::{Fault, Layer, format_key, legacy_keys, syntax};
 use gateway_config::nearest;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,12 +34,12 @@ pub(super) fn file(path: &Path, text: &str, schema: &Schema, faults: &mut Vec<Fa
     let mut table = text.parse::<Table>().map_err(|error| {
         let before = error.span().map_or("", |span| &text[..span.start.min(text.len())]);
         let line = before.matches('\n').count();
-        let advice = syntax::mend(text.lines().nth(line).unwrap_or_default(), error.message());
+        let advice = syntax::suggest_fix(text.lines().nth(line).unwrap_or_default(), error.message());
         let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
         let message = format!("invalid TOML: {}{advice}", error.message());
         Fault { line: Some(line + 1), ..Fault::new(&layer, "", message) }
     })?;
-    legacy_keys::moved(&mut table);
+    legacy_keys::migrate(&mut table);
     flatten(schema, &mut Vec::new(), table, &layer, &mut settings, faults);
     Ok(settings)
 }
@@ -58,21 +58,21 @@ fn flatten(
     for (key, value) in table {
         path.push(key.clone());
         match (schema.child(&key), value) {
-            (None, Value::Table(table)) if in_free_name(path) && !is_slip(schema, &key) => {
-                faults.push(cut_name(path, &table, layer))
+            (None, Value::Table(table)) if is_in_named_table(path) && !is_typo(schema, &key) => {
+                faults.push(unquoted_name_fault(path, &table, layer))
             }
-            (None, _) => faults.push(unknown(schema, path, layer)),
+            (None, _) => faults.push(unknown_key(schema, path, layer)),
             (Some(Schema::Leaf(_)), Value::Table(table)) if path[0] == "aliases" => {
-                faults.push(cut_name(path, &table, layer));
+                faults.push(unquoted_name_fault(path, &table, layer));
             }
             (Some(child @ Schema::Table { .. }), Value::Table(table)) => {
                 flatten(child, path, table, layer, settings, faults);
             }
             (Some(Schema::Table { .. }), value) if *path == legacy_keys::MODELS => match legacy_keys::models(&value) {
-                Some(models) => settings.extend(listed(models, layer)),
+                Some(models) => settings.extend(empty_model_tables(models, layer)),
                 None => faults.push(Fault::new(
                     layer,
-                    key_of(path),
+                    format_key(path),
                     "must be a comma-separated list of model names, e.g. \"gpt-4.1,o3\"",
                 )),
             },
@@ -88,13 +88,13 @@ fn flatten(
             (Some(Schema::Strings), _) => {
                 let problem = "must be a string or an array of strings; put quotes around numbers and around claim names that \
                      contain dots";
-                faults.push(Fault::new(layer, key_of(path), problem));
+                faults.push(Fault::new(layer, format_key(path), problem));
             }
             (Some(Schema::Leaf(default)), value) if value.same_type(default) => {
                 settings.push(Setting { path: path.clone(), value, layer: layer.clone() });
             }
             (Some(Schema::Leaf(default)), value) => {
-                faults.push(Fault::new(layer, key_of(path), other_type(default, &value)));
+                faults.push(Fault::new(layer, format_key(path), type_mismatch(default, &value)));
             }
         }
         path.pop();
@@ -102,24 +102,24 @@ fn flatten(
 }
 
 /// Returns an empty pool table for each model that is listed only by name.
-fn listed(models: Vec<String>, layer: &Layer) -> impl Iterator<Item = Setting> {
+fn empty_model_tables(models: Vec<String>, layer: &Layer) -> impl Iterator<Item = Setting> {
     models.into_iter().map(|model| {
         let path = ["provider".to_owned(), "local".to_owned(), model].to_vec();
         Setting { path, value: Value::Table(Table::new()), layer: layer.clone() }
     })
 }
 
-fn unknown(schema: &Schema, path: &[String], layer: &Layer) -> Fault {
+fn unknown_key(schema: &Schema, path: &[String], layer: &Layer) -> Fault {
     let key = path.last().map_or("", String::as_str);
-    let message = match meant(key).or_else(|| nearest(key, schema.keys())) {
+    let message = match map_litellm_key(key).or_else(|| nearest(key, schema.keys())) {
         Some(known) => format!("unknown key; did you mean `{known}`?"),
         None => "unknown key".to_owned(),
     };
-    Fault::new(layer, key_of(path), message)
+    Fault::new(layer, format_key(path), message)
 }
 
 /// Returns the gateway key that corresponds to a LiteLLM key.
-fn meant(key: &str) -> Option<&'static str> {
+fn map_litellm_key(key: &str) -> Option<&'static str> {
     let names = [
         ("api_base", "base_url"),
         ("model", "upstream_model"),
@@ -136,7 +136,7 @@ fn meant(key: &str) -> Option<&'static str> {
 }
 
 /// Returns whether a table is nested in a table with a user-chosen name: a pool or a price.
-fn in_free_name(path: &[String]) -> bool {
+fn is_in_named_table(path: &[String]) -> bool {
     match path {
         [provider, local, _, _] => provider == "provider" && local == "local",
         [prices, _, _] => prices == "prices",
@@ -145,12 +145,12 @@ fn in_free_name(path: &[String]) -> bool {
 }
 
 /// Returns whether a table name is probably a misspelling of a known table.
-fn is_slip(schema: &Schema, key: &str) -> bool {
+fn is_typo(schema: &Schema, key: &str) -> bool {
     nearest(key, schema.keys()).is_some_and(|known| ["targets", "rates"].contains(&known))
 }
 
 /// Reports an unquoted name with a dot, which TOML parses as nested tables, and shows how to quote it.
-fn cut_name(path: &[String], mut table: &Table, layer: &Layer) -> Fault {
+fn unquoted_name_fault(path: &[String], mut table: &Table, layer: &Layer) -> Fault {
     let above = if path[0] == "provider" { 2 } else { 1 };
     let mut name = path[above..].join(".");
     while let Some((key, Value::Table(below))) = table.iter().next().filter(|_| table.len() == 1) {
@@ -164,31 +164,31 @@ fn cut_name(path: &[String], mut table: &Table, layer: &Layer) -> Fault {
     } else {
         format!("[{}.\"{name}\"]", path[..above].join("."))
     };
-    Fault::new(layer, key_of(path), format!("a name that contains a dot must be quoted; write `{line}`"))
+    Fault::new(layer, format_key(path), format!("a name that contains a dot must be quoted; write `{line}`"))
 }
 
 /// Reports a plain value where a table is expected. Among user-chosen names, such a value is probably a mistyped key.
 fn not_a_table(schema: &Schema, path: &[String], value: &Value, layer: &Layer) -> Fault {
     let key = path.last().map_or("", String::as_str);
     match nearest(key, schema.keys()).filter(|known| *known != key) {
-        Some(_) => unknown(schema, path, layer),
-        None => Fault::new(layer, key_of(path), format!("must be a table, not {}", kind(value))),
+        Some(_) => unknown_key(schema, path, layer),
+        None => Fault::new(layer, format_key(path), format!("must be a table, not {}", kind(value))),
     }
 }
 
 fn targets(schema: &Schema, path: &[String], value: &Value, layer: &Layer, faults: &mut Vec<Fault>) -> bool {
     let before = faults.len();
     let Value::Array(tables) = value else {
-        faults.push(Fault::new(layer, key_of(path), format!("must be an array of tables, not {}", kind(value))));
+        faults.push(Fault::new(layer, format_key(path), format!("must be an array of tables, not {}", kind(value))));
         return false;
     };
     for (at, table) in (1..).zip(tables) {
         for (key, value) in table.as_table().into_iter().flatten() {
-            let place = format!("{}[{at}].{}", key_of(path), key_of(std::slice::from_ref(key)));
+            let place = format!("{}[{at}].{}", format_key(path), format_key(std::slice::from_ref(key)));
             match schema.child(key) {
-                None => faults.push(Fault { key: place, ..unknown(schema, std::slice::from_ref(key), layer) }),
+                None => faults.push(Fault { key: place, ..unknown_key(schema, std::slice::from_ref(key), layer) }),
                 Some(Schema::Leaf(default)) if !value.same_type(default) => {
-                    faults.push(Fault::new(layer, place, other_type(default, value)));
+                    faults.push(Fault::new(layer, place, type_mismatch(default, value)));
                 }
                 Some(_) => {}
             }
@@ -198,7 +198,7 @@ fn targets(schema: &Schema, path: &[String], value: &Value, layer: &Layer, fault
 }
 
 /// Describes a type mismatch, and suggests a fix if there is an obvious one.
-fn other_type(default: &Value, value: &Value) -> String {
+fn type_mismatch(default: &Value, value: &Value) -> String {
     let unquoted = value.as_str().filter(|text| parse(text, default).is_ok_and(|value| !value.is_array()));
     let advice = match (default, value) {
         (Value::Array(_), Value::String(text)) => format!("; write `[\"{text}\"]`"),
@@ -270,14 +270,16 @@ pub(super) fn environment(
             continue;
         };
         if paths.iter().any(|path| *path == legacy_keys::MODELS) {
-            settings.extend(legacy_keys::models(&Value::from(value)).into_iter().flat_map(|all| listed(all, &layer)));
+            settings.extend(
+                legacy_keys::models(&Value::from(value)).into_iter().flat_map(|all| empty_model_tables(all, &layer)),
+            );
             continue;
         }
         match variable(name, value, &layer, paths, schema) {
             Ok(setting) => {
                 if let Some(other) = settings.iter().find(|other| other.path == setting.path) {
                     let message = format!("conflicts with {}, which sets the same key", other.layer);
-                    faults.push(Fault::new(&layer, key_of(&setting.path), message));
+                    faults.push(Fault::new(&layer, format_key(&setting.path), message));
                 } else {
                     settings.push(setting);
                 }
@@ -306,7 +308,7 @@ fn variable(
     let mut paths = paths.iter();
     let path = paths.next().expect("a name is listed with its first path");
     if let Some(other) = paths.next() {
-        let message = format!("is ambiguous because it could refer to {} or {}", key_of(path), key_of(other));
+        let message = format!("is ambiguous because it could refer to {} or {}", format_key(path), format_key(other));
         return Err(Fault::new(layer, name, message));
     }
     let default = path.iter().try_fold(schema, |schema, key| schema.child(key));
@@ -314,7 +316,7 @@ fn variable(
         Some(Schema::Leaf(default)) => parse(value, default),
         _ => parse_array(value),
     };
-    let value = value.map_err(|message| Fault::new(layer, key_of(path), message))?;
+    let value = value.map_err(|message| Fault::new(layer, format_key(path), message))?;
     Ok(Setting { path: path.clone(), value, layer: layer.clone() })
 }
 
@@ -335,7 +337,7 @@ fn variable_names(
             free.then_some(name)
         });
         let names = names.collect::<BTreeSet<_>>().into_iter();
-        names.filter(|name| is_named(&screaming(name))).cloned().collect()
+        names.filter(|name| is_named(&to_env_case(name))).cloned().collect()
     };
     let mut names: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();
     let mut leaves = schema.leaves(&free);
@@ -347,12 +349,12 @@ fn variable_names(
     for ([section, key], today) in legacy_keys::KEYS {
         let path: Vec<String> = today.iter().map(|&word| word.to_owned()).collect();
         for join in ["__", "_"] {
-            let name = [section, key].map(screaming).join(join);
+            let name = [section, key].map(to_env_case).join(join);
             names.entry(format!("TOKLIGENCE_{name}")).or_default().insert(path.clone());
         }
     }
     for path in leaves {
-        let words = path.iter().filter(|word| *word != EVERY_POOL).map(|word| screaming(word)).collect::<Vec<_>>();
+        let words = path.iter().filter(|word| *word != EVERY_POOL).map(|word| to_env_case(word)).collect::<Vec<_>>();
         let Some((key, sections)) = words.split_last() else { continue };
         let mut forms = vec![words.join("__"), format!("{}__{key}", sections.join("_")), words.join("_")];
         if path[0] == "scheduling" {
@@ -365,7 +367,7 @@ fn variable_names(
     names
 }
 
-fn screaming(word: &str) -> String {
+fn to_env_case(word: &str) -> String {
     word.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' }).collect()
 }
 

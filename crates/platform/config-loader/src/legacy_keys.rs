@@ -12,7 +12,7 @@ pub(super) const KEYS: [([&str; 2], &[&str]); 2] = [
 pub(super) const MODELS: [&str; 3] = ["provider", "local", "models"];
 
 /// Moves the values of legacy keys to their current paths, unless the current key is already set.
-pub(super) fn moved(file: &mut Table) {
+pub(super) fn migrate(file: &mut Table) {
     for ([section, key], today) in KEYS {
         let Some(table) = file.get_mut(section).and_then(Value::as_table_mut) else { continue };
         let Some(value) = table.remove(key) else { continue };

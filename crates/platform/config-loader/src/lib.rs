@@ -19,7 +19,7 @@ pub use store_urls::{database_address, redis_address};
 
 use gateway_config::{CloudVariables, Secret};
 use layer::Setting;
-pub use line_index::Lines;
+pub use line_index::LineIndex;
 use schema::Schema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -173,18 +173,18 @@ pub struct Sources {
 
 /// A validated configuration.
 #[derive(Clone, Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The merged configuration values.
     pub config: Config,
     /// The source of each key that was set explicitly.
     pub origin: BTreeMap<String, Layer>,
     /// The line numbers of the keys in the file.
-    pub lines: Lines,
+    pub lines: LineIndex,
 }
 
-impl Loaded {
+impl LoadedConfig {
     /// Returns warnings about settings that are valid but probably unintended.
-    pub fn advice(&self) -> Vec<Fault> {
+    pub fn warnings(&self) -> Vec<Fault> {
         let is_without_account =
             self.config.marketplace.marketplace_enabled && !self.config.api.provider.marketplace.enabled;
         let no_account = is_without_account.then(|| {
@@ -193,12 +193,12 @@ impl Loaded {
                  create one";
             base::Problem::new("marketplace.marketplace_enabled", message)
         });
-        let advice = self.config.api.advice().into_iter().chain(no_account);
-        placed(advice.map(|problem| self.fault(problem)).collect(), &self.lines)
+        let advice = self.config.api.warnings().into_iter().chain(no_account);
+        add_line_numbers(advice.map(|problem| self.fault(problem)).collect(), &self.lines)
     }
 
     fn fault(&self, problem: base::Problem) -> Fault {
-        Fault::new(&origin_of(&self.origin, &problem.key), problem.key, problem.message)
+        Fault::new(&source_layer(&self.origin, &problem.key), problem.key, problem.message)
     }
 }
 
@@ -207,7 +207,7 @@ impl Loaded {
 /// # Errors
 ///
 /// Returns an error if any layer is invalid. The error lists every problem.
-pub fn load(sources: &Sources) -> Result<Loaded, Vec<Fault>> {
+pub fn load(sources: &Sources) -> Result<LoadedConfig, Vec<Fault>> {
     load_with(sources, |_| Ok(()))
 }
 
@@ -219,7 +219,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, Vec<Fault>> {
 pub fn load_with(
     sources: &Sources,
     prepare: impl FnOnce(&mut Config) -> Result<(), Fault>,
-) -> Result<Loaded, Vec<Fault>> {
+) -> Result<LoadedConfig, Vec<Fault>> {
     load_with_origin(sources, |config, _| prepare(config))
 }
 
@@ -227,8 +227,8 @@ pub fn load_with(
 pub fn load_with_origin(
     sources: &Sources,
     prepare: impl FnOnce(&mut Config, &BTreeMap<String, Layer>) -> Result<(), Fault>,
-) -> Result<Loaded, Vec<Fault>> {
-    let schema = Schema::of_config();
+) -> Result<LoadedConfig, Vec<Fault>> {
+    let schema = Schema::for_config();
     let mut faults = Vec::new();
     let mut settings = Vec::new();
     if let Some((path, text)) = &sources.file {
@@ -241,37 +241,37 @@ pub fn load_with_origin(
         let path = key.split('.').map(str::to_owned).collect();
         settings.push(Setting { path, value: Value::String(value.clone()), layer: Layer::Flag(flag) });
     }
-    settings.retain(|setting| match readable(setting) {
+    settings.retain(|setting| match validate_setting(setting) {
         Ok(()) => true,
         Err(fault) => {
             faults.push(fault);
             false
         }
     });
-    settings.iter().for_each(|setting| name_commands(&setting.value));
+    settings.iter().for_each(|setting| allow_secret_commands(&setting.value));
     let (mut config, origin) = merge(settings);
     faults.extend(prepare(&mut config, &origin).err());
     switch_marketplace(&mut config, &origin);
     let says_dialect = |label: &str| {
         let key = ["provider", "local", label, "dialect"].map(str::to_owned);
-        origin.contains_key(&key_of(&key))
+        origin.contains_key(&format_key(&key))
     };
     let has_variable = |name: &str| sources.environment.iter().any(|(known, value)| known == name && !value.is_empty());
-    config.api.provider.local.find_vendors(says_dialect, has_variable);
-    config.api.find_clouds(CloudVariables::of(&sources.environment));
-    for problem in config.raft.validate().into_iter().chain(config.api.validate()).chain(own_problems(&config)) {
-        faults.push(Fault::new(&origin_of(&origin, &problem.key), problem.key, problem.message));
+    config.api.provider.local.infer_vendors(says_dialect, has_variable);
+    config.api.apply_cloud_variables(CloudVariables::from_env(&sources.environment));
+    for problem in config.raft.validate().into_iter().chain(config.api.validate()).chain(node_problems(&config)) {
+        faults.push(Fault::new(&source_layer(&origin, &problem.key), problem.key, problem.message));
     }
-    let lines = sources.file.as_ref().map(|(_, text)| Lines::of(text)).unwrap_or_default();
-    if faults.is_empty() { Ok(Loaded { config, origin, lines }) } else { Err(placed(faults, &lines)) }
+    let lines = sources.file.as_ref().map(|(_, text)| LineIndex::new(text)).unwrap_or_default();
+    if faults.is_empty() { Ok(LoadedConfig { config, origin, lines }) } else { Err(add_line_numbers(faults, &lines)) }
 }
 
 /// Allows the secret commands that appear in the configuration to run. No other commands are allowed.
-fn name_commands(value: &Value) {
+fn allow_secret_commands(value: &Value) {
     match value {
-        Value::String(text) => Secret::name_command(text),
-        Value::Array(all) => all.iter().for_each(name_commands),
-        Value::Table(table) => table.iter().for_each(|(_, value)| name_commands(value)),
+        Value::String(text) => Secret::allow_command(text),
+        Value::Array(all) => all.iter().for_each(allow_secret_commands),
+        Value::Table(table) => table.iter().for_each(|(_, value)| allow_secret_commands(value)),
         _ => {}
     }
 }
@@ -299,11 +299,11 @@ fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
 }
 
 /// Adds line numbers to the faults that come from the file.
-fn placed(mut faults: Vec<Fault>, lines: &Lines) -> Vec<Fault> {
+fn add_line_numbers(mut faults: Vec<Fault>, lines: &LineIndex) -> Vec<Fault> {
     if faults.iter().any(|fault| matches!(fault.layer, Layer::File(_))) {
         let lines = lines.find();
         for fault in faults.iter_mut().filter(|fault| matches!(fault.layer, Layer::File(_))) {
-            fault.line = line_index::line_of(&lines, &fault.key);
+            fault.line = line_index::find_line(&lines, &fault.key);
         }
     }
     faults
@@ -317,10 +317,10 @@ fn placed(mut faults: Vec<Fault>, lines: &Lines) -> Vec<Fault> {
 /// Returns an error if the file cannot be read.
 pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), Fault> {
     let path = match config {
-        None => file_of(&Path::new("config").join(env)),
+        None => config_path(&Path::new("config").join(env)),
         Some(dir) if dir.is_dir() => {
-            let of_env = file_of(&dir.join(env));
-            if of_env.exists() { of_env } else { file_of(dir) }
+            let of_env = config_path(&dir.join(env));
+            if of_env.exists() { of_env } else { config_path(dir) }
         }
         Some(file) => file.to_owned(),
     };
@@ -338,7 +338,7 @@ pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), 
 }
 
 /// Returns the path of the configuration file in a directory, falling back to the legacy `gateway.ini`.
-fn file_of(folder: &Path) -> PathBuf {
+fn config_path(folder: &Path) -> PathBuf {
     let today = folder.join("gateway.toml");
     let first = folder.join("gateway.ini");
     if !today.exists() && first.exists() { first } else { today }
@@ -348,21 +348,21 @@ fn file_of(folder: &Path) -> PathBuf {
 ///
 /// A value of the right type can still be invalid, such as an unknown policy. Each setting is deserialized alone on top
 /// of the defaults, so that every such problem is found and attributed to its key.
-fn readable(setting: &Setting) -> Result<(), Fault> {
+fn validate_setting(setting: &Setting) -> Result<(), Fault> {
     if let Value::Array(tables) = &setting.value {
         for (at, table) in (1..).zip(tables) {
             for (key, value) in table.as_table().into_iter().flatten() {
                 let only = Value::Array(vec![Value::Table(Table::from_iter([(key.clone(), value.clone())]))]);
                 let alone = Setting { value: only, ..setting.clone() };
-                let place = format!("{}[{at}].{}", key_of(&setting.path), key_of(std::slice::from_ref(key)));
-                readable_alone(&alone).map_err(|message| Fault::new(&setting.layer, place, message))?;
+                let place = format!("{}[{at}].{}", format_key(&setting.path), format_key(std::slice::from_ref(key)));
+                try_deserialize(&alone).map_err(|message| Fault::new(&setting.layer, place, message))?;
             }
         }
     }
-    readable_alone(setting).map_err(|message| Fault::new(&setting.layer, key_of(&setting.path), message))
+    try_deserialize(setting).map_err(|message| Fault::new(&setting.layer, format_key(&setting.path), message))
 }
 
-fn readable_alone(setting: &Setting) -> Result<(), String> {
+fn try_deserialize(setting: &Setting) -> Result<(), String> {
     let mut alone = Table::new();
     let mut setting = setting.clone();
     for name in setting.path.iter_mut().filter(|name| *name == layer::EVERY_POOL) {
@@ -381,7 +381,7 @@ fn merge(settings: Vec<Setting>) -> (Config, BTreeMap<String, Layer>) {
     let (of_every_pool, settings): (Vec<_>, Vec<_>) =
         settings.into_iter().partition(|setting| setting.path.get(2).is_some_and(|name| name == layer::EVERY_POOL));
     for setting in settings {
-        origin.insert(key_of(&setting.path), setting.layer);
+        origin.insert(format_key(&setting.path), setting.layer);
         put(&mut tree, &setting.path, setting.value);
     }
     let pools = tree.get_mut("provider").and_then(|provider| provider.get_mut("local")).and_then(Value::as_table_mut);
@@ -392,7 +392,7 @@ fn merge(settings: Vec<Setting>) -> (Config, BTreeMap<String, Layer>) {
             if !pool.contains_key(key) && !other_unit(key).is_some_and(|other| pool.contains_key(other)) {
                 pool.insert(key.clone(), setting.value.clone());
                 let path = ["provider", "local", label, key].map(str::to_owned);
-                origin.insert(key_of(&path), setting.layer.clone());
+                origin.insert(format_key(&path), setting.layer.clone());
             }
         }
     }
@@ -410,7 +410,7 @@ fn other_unit(key: &str) -> Option<&'static str> {
     }
 }
 
-fn own_problems(config: &Config) -> Vec<base::Problem> {
+fn node_problems(config: &Config) -> Vec<base::Problem> {
     let mut problems = store::time_rules::check(&config.api);
     if let Err(cause) = EnvFilter::builder().parse(&config.log.level) {
         let message = format!("`{}` is not a valid log filter (e.g. `info,api=debug`): {cause}", config.log.level);
@@ -438,7 +438,7 @@ fn put(tree: &mut Table, path: &[String], value: Value) {
 }
 
 /// Returns the layer of a key. For a table, returns the layer of the first key that is set in the table.
-fn origin_of(origin: &BTreeMap<String, Layer>, full: &str) -> Layer {
+fn source_layer(origin: &BTreeMap<String, Layer>, full: &str) -> Layer {
     // An array of tables is set as a whole.
     let key = [".targets[", ".rates[", ".set[", ".publish["]
         .iter()
@@ -456,7 +456,7 @@ fn origin_of(origin: &BTreeMap<String, Layer>, full: &str) -> Layer {
 }
 
 /// Formats a path as a TOML key, with quotes where needed.
-fn key_of(path: &[String]) -> String {
+fn format_key(path: &[String]) -> String {
     let words = path.iter().map(|word| {
         let bare = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
         if bare { word.clone() } else { format!("\"{word}\"") }

@@ -1,16 +1,16 @@
 //! Finds the line numbers of keys in a configuration file.
 
-use super::key_of;
+use super::format_key;
 use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// The text of a configuration file, kept for looking up the line numbers of keys.
 #[derive(Clone, Debug, Default)]
-pub struct Lines(String);
+pub struct LineIndex(String);
 
-impl Lines {
-    pub(super) fn of(text: &str) -> Self {
+impl LineIndex {
+    pub(super) fn new(text: &str) -> Self {
         Self(text.to_owned())
     }
 
@@ -27,7 +27,7 @@ impl Lines {
 
 fn collect(table: &DeTable<'_>, above: &str, line: &dyn Fn(usize) -> usize, found: &mut BTreeMap<String, usize>) {
     for (name, value) in table {
-        let name_there = key_of(&[name.get_ref().to_string()]);
+        let name_there = format_key(&[name.get_ref().to_string()]);
         let key = if above.is_empty() { name_there } else { format!("{above}.{name_there}") };
         found.insert(key.clone(), line(name.span().start));
         match value.get_ref() {
@@ -47,7 +47,7 @@ fn collect(table: &DeTable<'_>, above: &str, line: &dyn Fn(usize) -> usize, foun
 }
 
 /// Returns the line number of a key, or of its table if the key is missing.
-pub(super) fn line_of(lines: &BTreeMap<String, usize>, key: &str) -> Option<usize> {
+pub(super) fn find_line(lines: &BTreeMap<String, usize>, key: &str) -> Option<usize> {
     let above = || key.rsplit_once('.').and_then(|(table, _)| lines.get(table));
     lines.get(key).or_else(above).copied()
 }

@@ -19,30 +19,30 @@ pub(super) enum Schema {
 
 impl Schema {
     /// Returns the schema of the whole file.
-    pub(super) fn of_config() -> Self {
-        let mut root = Self::of(&Config::default());
-        let mut pool = Self::of(&Pool::default());
-        *pool.known_mut("targets") = Schema::Tables(Box::new(Self::of(&Target::default())));
-        root.known_mut("provider").known_mut("local").set_rest(pool);
-        *root.known_mut("provider").known_mut("marketplace").known_mut("publish") =
-            Schema::Tables(Box::new(Self::of(&Publication::with_every_key())));
-        let mut price = Self::of(&Price::with_every_key());
-        *price.known_mut("rates") = Schema::Tables(Box::new(Self::of(&Rate::default())));
-        *price.known_mut("images") = Schema::Tables(Box::new(Self::of(&ImagePrice::default())));
-        root.known_mut("prices").set_rest(price);
-        root.known_mut("time_rules").set_rest(Self::of(&TimeRule::default()));
-        let mut issuer = Self::of(&Issuer { away_days: Some(0), ..Issuer::default() });
-        issuer.known_mut("required_claims").set_rest(Schema::Strings);
+    pub(super) fn for_config() -> Self {
+        let mut root = Self::from_defaults(&Config::default());
+        let mut pool = Self::from_defaults(&Pool::default());
+        *pool.child_mut("targets") = Schema::Tables(Box::new(Self::from_defaults(&Target::default())));
+        root.child_mut("provider").child_mut("local").set_wildcard(pool);
+        *root.child_mut("provider").child_mut("marketplace").child_mut("publish") =
+            Schema::Tables(Box::new(Self::from_defaults(&Publication::with_every_key())));
+        let mut price = Self::from_defaults(&Price::with_every_key());
+        *price.child_mut("rates") = Schema::Tables(Box::new(Self::from_defaults(&Rate::default())));
+        *price.child_mut("images") = Schema::Tables(Box::new(Self::from_defaults(&ImagePrice::default())));
+        root.child_mut("prices").set_wildcard(price);
+        root.child_mut("time_rules").set_wildcard(Self::from_defaults(&TimeRule::default()));
+        let mut issuer = Self::from_defaults(&Issuer { away_days: Some(0), ..Issuer::default() });
+        issuer.child_mut("required_claims").set_wildcard(Schema::Strings);
         for names in ["teams", "roles"] {
-            issuer.known_mut(names).set_rest(Schema::Leaf(Value::String(String::new())));
+            issuer.child_mut(names).set_wildcard(Schema::Leaf(Value::String(String::new())));
         }
-        root.known_mut("issuers").set_rest(issuer);
-        root.known_mut("aliases").set_rest(Schema::Leaf(Value::String(String::new())));
-        root.known_mut("secrets").set_rest(Schema::Leaf(Value::String(String::new())));
+        root.child_mut("issuers").set_wildcard(issuer);
+        root.child_mut("aliases").set_wildcard(Schema::Leaf(Value::String(String::new())));
+        root.child_mut("secrets").set_wildcard(Schema::Leaf(Value::String(String::new())));
         root
     }
 
-    fn of(defaults: &impl serde::Serialize) -> Self {
+    fn from_defaults(defaults: &impl serde::Serialize) -> Self {
         Self::from_value(Value::try_from(defaults).expect("configuration structs hold only what TOML can say"))
     }
 
@@ -56,14 +56,14 @@ impl Schema {
         }
     }
 
-    fn known_mut(&mut self, key: &str) -> &mut Schema {
+    fn child_mut(&mut self, key: &str) -> &mut Schema {
         match self {
             Schema::Table { known, .. } => known.get_mut(key).expect("the key is a field of the struct"),
             _ => unreachable!("the key is a section"),
         }
     }
 
-    fn set_rest(&mut self, schema: Schema) {
+    fn set_wildcard(&mut self, schema: Schema) {
         if let Schema::Table { rest, .. } = self {
             *rest = Some(Box::new(schema));
         }

@@ -1,7 +1,7 @@
 //! Suggests fixes for common TOML syntax mistakes.
 
 /// Returns a suggested fix for an invalid line, if the mistake is recognized.
-pub(super) fn mend(line: &str, said: &str) -> Option<String> {
+pub(super) fn suggest_fix(line: &str, said: &str) -> Option<String> {
     let line = line.trim();
     if line.contains(['“', '”', '„', '‘', '’']) {
         return Some("use straight quotes (\"...\") instead of curly quotes".to_owned());
@@ -44,7 +44,7 @@ mod tests {
             ),
             ("max_rps = 5 5", "unexpected", None),
         ] {
-            assert_eq!(mend(line, said).as_deref(), expected);
+            assert_eq!(suggest_fix(line, said).as_deref(), expected);
         }
     }
 }

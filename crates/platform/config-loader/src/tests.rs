@@ -12,7 +12,7 @@ fn sources(file: &str, variables: &[(&str, &str)]) -> Sources {
     }
 }
 
-fn loaded(file: &str, variables: &[(&str, &str)]) -> Loaded {
+fn loaded(file: &str, variables: &[(&str, &str)]) -> LoadedConfig {
     load(&sources(file, variables)).unwrap_or_else(|faults| panic!("{faults:#?}"))
 }
 
@@ -238,7 +238,7 @@ fn startup_problems_are_detected_in_advance() {
 
 #[test]
 fn a_suspicious_setting_is_a_warning_with_its_line() {
-    let advice = loaded(&format!("{POOL}[prices.gpt-4]\nfree = true\n"), &[]).advice();
+    let advice = loaded(&format!("{POOL}[prices.gpt-4]\nfree = true\n"), &[]).warnings();
     let advice: Vec<_> = advice.iter().map(Fault::to_string).collect();
     let expected = "live/gateway.toml: line 5: prices.gpt-4: sets a price for a model that is not configured; did you mean `gpt-4.1`?";
     assert_eq!(advice, [expected]);
@@ -281,14 +281,14 @@ fn the_documented_file_has_every_key_with_its_default() {
         .fold(String::new(), |text, line| text + line + "\n");
     let names = |path: &[String]| if path.len() == 2 { vec!["gpt-4".to_owned()] } else { Vec::new() };
     let documented: Table = with_pool.parse().unwrap();
-    for path in Schema::of_config().leaves(&names) {
+    for path in Schema::for_config().leaves(&names) {
         let mut at = &Value::Table(documented.clone());
         for key in &path {
-            at = at.get(key).unwrap_or_else(|| panic!("{} is not documented", key_of(&path)));
+            at = at.get(key).unwrap_or_else(|| panic!("{} is not documented", format_key(&path)));
         }
     }
     let mut unknown = Vec::new();
-    layer::file(Path::new("default.toml"), &with_pool, &Schema::of_config(), &mut unknown).unwrap();
+    layer::file(Path::new("default.toml"), &with_pool, &Schema::for_config(), &mut unknown).unwrap();
     assert_eq!(unknown, []);
     let mut pool = documented.try_into::<Config>().unwrap().api.provider.local.pools.remove("gpt-4").unwrap();
     assert_eq!((pool.base_url.len(), pool.api_key.to_string().len(), pool.targets.len()), (24, 16, 1));
@@ -350,7 +350,7 @@ fn the_starter_config_is_valid_and_works_as_documented() {
     assert_eq!(at("gpt-4o"), ("https://api.openai.com/v1", 0));
     assert_eq!(at("claude-3-5-sonnet"), ("https://api.anthropic.com/v1", 50));
     assert_eq!(at("claude-3-5-haiku"), ("https://api.anthropic.com/v1", 0));
-    let counted = config.scheduling.capacity_model.of(pools["gpt-4"].limits());
+    let counted = config.scheduling.capacity_model.enforced_limits(pools["gpt-4"].limits());
     assert!(counted.requests.is_some() && counted.tokens.is_none() && counted.concurrent.is_none());
     assert!(!config.scheduling.enabled && !config.provider.marketplace.enabled);
 }
@@ -361,7 +361,7 @@ fn the_marketplace_accepts_its_original_names() {
     let market = |file: &str, variables: &[(&str, &str)]| loaded(file, variables).config.api.provider.marketplace;
     let without_account = loaded(first, &[]);
     assert!(!without_account.config.api.provider.marketplace.enabled, "no account, no call");
-    assert!(without_account.advice()[0].to_string().contains("gateway marketplace enable"));
+    assert!(without_account.warnings()[0].to_string().contains("gateway marketplace enable"));
     let with_account = market(&format!("{first}api_key = \"k\"\n"), &[]);
     assert_eq!((with_account.enabled, with_account.base_url.as_str()), (true, "https://market.example.org"));
     assert!(with_account.sells);

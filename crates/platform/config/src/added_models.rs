@@ -1,7 +1,7 @@
 //! Models that operators add at runtime. They are layered on top of each node's configuration file. Each model stores
 //! the settings of a `provider.local` table as they were entered.
 
-use super::{Auth, Config, Pool, Problem, Secret, Target, cloud_check, quoted};
+use super::{Auth, Config, Pool, Problem, Secret, Target, cloud_check, quote};
 use crate::nearest;
 use crate::redact::{self, HIDDEN};
 use serde::{Deserialize, Serialize};
@@ -66,7 +66,7 @@ impl fmt::Debug for AddedModel {
 impl Config {
     /// Merges the added models into this configuration. Returns the result and the problems of added models that cannot
     /// be served. The file takes precedence for a name unless `over_file` is set.
-    pub fn with(&self, added: &AddedModels) -> (Self, Vec<Problem>) {
+    pub fn with_added(&self, added: &AddedModels) -> (Self, Vec<Problem>) {
         let mut served = self.clone();
         let mut problems = Vec::new();
         let pools = &mut served.provider.local.pools;
@@ -75,10 +75,10 @@ impl Config {
             if in_file.is_some() && !model.over_file {
                 continue;
             }
-            match self.pool_of(in_file, model).and_then(|pool| self.at_clouds(label, pool)) {
+            match self.build_pool(in_file, model).and_then(|pool| self.resolve_clouds(label, pool)) {
                 Ok(pool) => _ = pools.insert(label.clone(), pool),
                 Err((key, problem)) => {
-                    let table = format!("provider.local.{}", quoted(label));
+                    let table = format!("provider.local.{}", quote(label));
                     let key = if key.is_empty() { table } else { format!("{table}.{key}") };
                     problems.push(Problem::new(key, problem));
                 }
@@ -87,7 +87,7 @@ impl Config {
         let says_dialect =
             |label: &str| added.models.get(label).is_none_or(|model| model.fields.contains_key("dialect"));
         let has_variable = |name: &str| Secret::new(format!("env:{name}")).reveal().is_ok();
-        served.provider.local.find_vendors(says_dialect, has_variable);
+        served.provider.local.infer_vendors(says_dialect, has_variable);
         for (alias, to) in &added.aliases {
             if !self.aliases.contains_key(alias) || to.over_file {
                 served.aliases.insert(alias.clone(), to.model.clone());
@@ -96,39 +96,39 @@ impl Config {
         (served, problems)
     }
 
-    fn pool_of(&self, in_file: Option<&Pool>, model: &AddedModel) -> Result<Pool, (String, String)> {
+    fn build_pool(&self, in_file: Option<&Pool>, model: &AddedModel) -> Result<Pool, (String, String)> {
         let mut table = match in_file {
             Some(pool) => serde_json::to_value(pool).ok().and_then(|value| value.as_object().cloned()),
             None => None,
         };
         let targets = model.fields.get("targets").and_then(Value::as_array).into_iter().flatten();
-        known_keys(&model.fields, &Pool::default())?;
-        targets.filter_map(Value::as_object).try_for_each(|target| known_keys(target, &Target::default()))?;
+        check_known_keys(&model.fields, &Pool::default())?;
+        targets.filter_map(Value::as_object).try_for_each(|target| check_known_keys(target, &Target::default()))?;
         let fields = table.get_or_insert_default();
         fields.extend(model.fields.clone());
         let pool = serde_json::from_value::<Pool>(Value::Object(std::mem::take(fields)));
         let mut pool = pool.map_err(|error| (String::new(), redact::text(&error.to_string())))?;
         let base = in_file.cloned().unwrap_or_default();
-        if let Some(key) = pool.replicas.beyond(&base.replicas) {
+        if let Some(key) = pool.replicas.changed_protected_field(&base.replicas) {
             return Err((
                 format!("replicas.{key}"),
                 "can be set only in the configuration file, because it makes the node run a command or read a file"
                     .to_owned(),
             ));
         }
-        self.find_key(&mut pool.api_key, &base.api_key, "api_key")?;
+        self.resolve_key(&mut pool.api_key, &base.api_key, "api_key")?;
         for (at, target) in (1..).zip(&mut pool.targets) {
             let of_file = base.targets.iter().find(|other| other.name == target.name);
             // The model's single upstream may have become one of several targets, so fall back to the model's key.
             let of_file = of_file.map_or(&base.api_key, |target| &target.api_key);
-            self.find_key(&mut target.api_key, of_file, &format!("targets[{at}].api_key"))?;
+            self.resolve_key(&mut target.api_key, of_file, &format!("targets[{at}].api_key"))?;
         }
         Ok(pool)
     }
 
     /// Completes and validates an added pool's cloud settings. Rejects URLs that would let the user who adds the pool
     /// capture the machine's token.
-    fn at_clouds(&self, label: &str, mut pool: Pool) -> Result<Pool, (String, String)> {
+    fn resolve_clouds(&self, label: &str, mut pool: Pool) -> Result<Pool, (String, String)> {
         pool.fill(label, &self.cloud_variables);
         for (at, target) in (1..).zip(pool.targets(label)) {
             let field =
@@ -147,7 +147,7 @@ impl Config {
 
     /// Resolves a redacted key to the key in the configuration file, and a `secret:NAME` reference to the file's entry
     /// in `[secrets]`.
-    fn find_key(&self, key: &mut Secret, in_file: &Secret, field: &str) -> Result<(), (String, String)> {
+    fn resolve_key(&self, key: &mut Secret, in_file: &Secret, field: &str) -> Result<(), (String, String)> {
         if key.is_text(HIDDEN) {
             key.clone_from(in_file);
         }
@@ -172,21 +172,21 @@ impl Config {
 
 impl Pool {
     /// Returns the settings that differ from the defaults. API keys appear by source only; URLs still need [`redact::json`].
-    pub fn shown(&self) -> Map<String, Value> {
+    pub fn display_settings(&self) -> Map<String, Value> {
         let all = serde_json::to_value(self).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
         without_defaults(all, &Self::default())
     }
 
     /// Returns the targets in the format of the `targets` setting, including a model's implicit single target. API keys
     /// appear by source only.
-    pub fn shown_targets(&self, label: &str) -> Vec<Value> {
+    pub fn display_targets(&self, label: &str) -> Vec<Value> {
         let shown = |target: &Target| {
             let all =
                 serde_json::to_value(target).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
             Value::Object(without_defaults(all, &Target::default()))
         };
         // Omit values that are derived from a cloud's region, so that they follow changes of the region.
-        let pairs = self.written_targets(label).into_iter().zip(self.targets(label));
+        let pairs = self.configured_targets(label).into_iter().zip(self.targets(label));
         let said = |(written, whole): (Target, Target)| match written.auth {
             Auth::Key => Target { region: written.region, ..whole },
             _ => written,
@@ -196,7 +196,7 @@ impl Pool {
 }
 
 /// Returns an error for the first unknown key, with a suggestion of the closest known key.
-fn known_keys(table: &Map<String, Value>, defaults: &impl Serialize) -> Result<(), (String, String)> {
+fn check_known_keys(table: &Map<String, Value>, defaults: &impl Serialize) -> Result<(), (String, String)> {
     let known = serde_json::to_value(defaults).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
     let Some(key) = table.keys().find(|key| !known.contains_key(*key)) else { return Ok(()) };
     let nearest = nearest(key, known.keys().map(String::as_str));
@@ -219,7 +219,7 @@ mod tests {
         AddedModel { over_file, fields: fields.as_object().unwrap().clone() }
     }
 
-    fn of_file() -> Config {
+    fn file_config() -> Config {
         let mut config = Config::default();
         let pool =
             Pool { base_url: "http://one/v1".into(), api_key: Secret::new("sk-file"), max_rps: 5, ..Pool::default() };
@@ -238,8 +238,8 @@ mod tests {
             .insert("new".into(), model(json!({ "base_url": "http://two/v1", "api_key": "secret:openai" }), false));
         added.aliases.insert("best".into(), AddedAlias { over_file: false, model: "new".into() });
         added.aliases.insert("other".into(), AddedAlias { over_file: false, model: "new".into() });
-        let file = of_file();
-        let (served, problems) = file.with(&added);
+        let file = file_config();
+        let (served, problems) = file.with_added(&added);
         assert_eq!(problems, []);
         let pools = &served.provider.local.pools;
         assert_eq!((pools["m"].max_rps, pools["new"].api_key.reveal().unwrap()), (5, "sk-named".to_owned()));
@@ -247,7 +247,7 @@ mod tests {
         assert_eq!([file.origin("m", &added), file.origin("new", &added)], [Origin::File, Origin::Cluster]);
 
         added.models.insert("m".into(), model(json!({ "max_rps": 9 }), true));
-        let (served, _) = file.with(&added);
+        let (served, _) = file.with_added(&added);
         let pool = &served.provider.local.pools["m"];
         assert_eq!((pool.max_rps, &*pool.base_url), (9, "http://one/v1"));
         assert_eq!(pool.api_key.reveal().unwrap(), "sk-file", "what is not said stays the file's");
@@ -256,13 +256,13 @@ mod tests {
 
     #[test]
     fn adding_a_target_leaves_the_file_targets_key_in_place() {
-        let file = of_file();
-        let mut targets = file.provider.local.pools["m"].shown_targets("m");
+        let file = file_config();
+        let mut targets = file.provider.local.pools["m"].display_targets("m");
         assert_eq!(targets[0]["api_key"], HIDDEN);
         targets.push(json!({ "name": "east", "base_url": "http://east/v1", "api_key": "sk-east" }));
         let mut added = AddedModels::default();
         added.models.insert("m".into(), model(json!({ "targets": targets }), true));
-        let (served, problems) = file.with(&added);
+        let (served, problems) = file.with_added(&added);
         assert_eq!(problems, []);
         let keys: Vec<_> =
             served.provider.local.pools["m"].targets.iter().map(|one| one.api_key.reveal().unwrap()).collect();
@@ -276,7 +276,7 @@ mod tests {
         added.models.insert("a".into(), model(json!({ "api_key": "secret:absent" }), false));
         added.models.insert("b".into(), model(json!({ "max_rsp": 1 }), false));
         added.models.insert("c".into(), model(json!({ "dialect": "loopback" }), false));
-        let (served, problems) = of_file().with(&added);
+        let (served, problems) = file_config().with_added(&added);
         let shown: Vec<_> = problems.iter().map(Problem::to_string).collect();
         assert_eq!(
             shown[0],

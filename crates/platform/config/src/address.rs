@@ -53,18 +53,18 @@ pub(super) fn problem(address: &str) -> Option<String> {
 
 /// Percent-encodes the password in a database URL if necessary. Users often paste passwords that contain an unescaped
 /// `/`, `#` or `?`.
-pub(super) fn with_password(address: &str) -> String {
+pub(super) fn encode_password(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else { return address.to_owned() };
     let next = format!(",{scheme}://");
     if rest.contains(&next) {
-        let each = rest.split(&next).map(|rest| with_password(&format!("{scheme}://{rest}")));
+        let each = rest.split(&next).map(|rest| encode_password(&format!("{scheme}://{rest}")));
         return each.collect::<Vec<_>>().join(",");
     }
-    if is_whole(&of_first_host(address)) {
+    if is_well_formed(&keep_first_host(address)) {
         return address.to_owned();
     }
     // The password ends at the first `@` that is followed only by a valid host, path and query.
-    let end = rest.match_indices('@').map(|(at, _)| at).find(|at| is_place(&rest[at + 1..]));
+    let end = rest.match_indices('@').map(|(at, _)| at).find(|at| is_host_and_path(&rest[at + 1..]));
     let Some((user, password)) = end.and_then(|end| rest[..end].split_once(':')) else { return address.to_owned() };
     let place = &rest[user.len() + password.len() + 2..];
     let mut whole = format!("{scheme}://{user}:");
@@ -79,7 +79,7 @@ pub(super) fn with_password(address: &str) -> String {
 }
 
 /// Returns the address with all hosts after the first removed.
-fn of_first_host(address: &str) -> String {
+fn keep_first_host(address: &str) -> String {
     let hosts = address.rfind('@').or_else(|| address.rfind("//").map(|at| at + 1)).map_or(0, |at| at + 1);
     let end = address[hosts..].find(['/', '?']).map_or(address.len(), |at| hosts + at);
     let first = address[hosts..end].find(',').map_or(end, |at| hosts + at);
@@ -87,7 +87,7 @@ fn of_first_host(address: &str) -> String {
 }
 
 /// Returns whether an address parses as intended, with no part of the password ending up after the host.
-fn is_whole(address: &str) -> bool {
+fn is_well_formed(address: &str) -> bool {
     let Ok(url) = Url::parse(address) else { return false };
     let is_cut = url.path().contains('@') || url.path().is_empty() && !url.query().is_none_or(is_query);
     url.fragment().is_none() && !is_cut
@@ -99,7 +99,7 @@ fn is_query(text: &str) -> bool {
 }
 
 /// Returns whether a string has the form `HOST:PORT/NAME?KEY=VALUE`, in which only the host is required.
-fn is_place(text: &str) -> bool {
+fn is_host_and_path(text: &str) -> bool {
     let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
     let (authority, name) = path.split_once('/').unwrap_or((path, ""));
     let (host, port) = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unwrap_or((authority, "0"));
@@ -163,7 +163,7 @@ mod tests {
             ["plain", "a/b", "a#b", "a?b", "a@b", "12/34", "12?x", "a:b", "50%#", "é/ü", "#@/?:", "p#w@x?y", "a@b/c"]
         {
             let address = format!("postgres://ann:{password}@db.local:5432/keys?sslmode=require");
-            let url = Url::parse(&with_password(&address)).unwrap();
+            let url = Url::parse(&encode_password(&address)).unwrap();
             let place = (url.username(), url.host_str(), url.port(), url.path(), url.query());
             assert_eq!(place, ("ann", Some("db.local"), Some(5432), "/keys", Some("sslmode=require")), "{password}");
             let bytes: Vec<u8> = decoded(url.password().unwrap());
@@ -181,11 +181,11 @@ mod tests {
             "sqlite:a#b.db",
             "",
         ] {
-            assert_eq!(with_password(address), address);
+            assert_eq!(encode_password(address), address);
         }
-        assert_eq!(with_password("redis://:a/b@h:6379"), "redis://:a%2Fb@h:6379");
-        assert_eq!(with_password("redis://:a/b@h:6379,i:6380"), "redis://:a%2Fb@h:6379,i:6380");
-        assert_eq!(with_password("redis://:a/b@h,redis://:a#b@i"), "redis://:a%2Fb@h,redis://:a%23b@i");
+        assert_eq!(encode_password("redis://:a/b@h:6379"), "redis://:a%2Fb@h:6379");
+        assert_eq!(encode_password("redis://:a/b@h:6379,i:6380"), "redis://:a%2Fb@h:6379,i:6380");
+        assert_eq!(encode_password("redis://:a/b@h,redis://:a#b@i"), "redis://:a%2Fb@h,redis://:a%23b@i");
     }
 
     /// Percent-decodes a string as a database driver would.

@@ -19,8 +19,8 @@ impl AwsProfile {
         let config = text("AWS_CONFIG_FILE", ".aws/config").unwrap_or_default();
         let credentials = text("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials").unwrap_or_default();
         let mut profile = Self::default();
-        profile.take(&config, |words| words == ["profile", name] || name == "default" && words == [name]);
-        profile.take(&credentials, |words| words == [name]);
+        profile.merge_sections(&config, |words| words == ["profile", name] || name == "default" && words == [name]);
+        profile.merge_sections(&credentials, |words| words == [name]);
         (!profile.0.is_empty()).then_some(profile)
     }
 
@@ -29,7 +29,7 @@ impl AwsProfile {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    fn take(&mut self, text: &str, is_meant: impl Fn(&[&str]) -> bool) {
+    fn merge_sections(&mut self, text: &str, is_meant: impl Fn(&[&str]) -> bool) {
         let mut is_within = false;
         let mut is_nested = false;
         for line in text.lines() {

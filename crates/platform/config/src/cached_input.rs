@@ -16,7 +16,7 @@ pub enum CachedInput {
 impl CachedInput {
     /// Returns the percentage for a target with this API format and host. Groq uses OpenAI's format but does not count
     /// cached tokens: console.groq.com/docs/rate-limits.
-    pub fn of(self, dialect: Dialect, host: Option<&str>) -> u8 {
+    pub fn percent_for(self, dialect: Dialect, host: Option<&str>) -> u8 {
         match self {
             Self::Percent(percent) => percent,
             Self::Auto if host == Some("api.groq.com") => 0,
@@ -38,16 +38,16 @@ impl<'de> Deserialize<'de> for CachedInput {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged)]
-        enum Written {
+        enum WordOrNumber {
             Word(String),
             Percent(u64),
         }
         let problem = || D::Error::custom("must be \"auto\" or a percentage from 0 to 100");
-        let percent = match Written::deserialize(deserializer).map_err(|_| problem())? {
-            Written::Word(word) if word.eq_ignore_ascii_case("auto") => return Ok(Self::Auto),
+        let percent = match WordOrNumber::deserialize(deserializer).map_err(|_| problem())? {
+            WordOrNumber::Word(word) if word.eq_ignore_ascii_case("auto") => return Ok(Self::Auto),
             // Values from environment variables are always strings.
-            Written::Word(word) => word.trim_end_matches('%').trim().parse().map_err(|_| problem())?,
-            Written::Percent(percent) => percent,
+            WordOrNumber::Word(word) => word.trim_end_matches('%').trim().parse().map_err(|_| problem())?,
+            WordOrNumber::Percent(percent) => percent,
         };
         u8::try_from(percent).ok().filter(|percent| *percent <= 100).map(Self::Percent).ok_or_else(problem)
     }
@@ -65,7 +65,10 @@ mod tests {
             (Some(CachedInput::Auto), ten, ten)
         });
         assert_eq!([read("101"), read("0.1"), read(r#""some""#)], [None; 3]);
-        assert_eq!([Dialect::Anthropic, Dialect::Openai].map(|dialect| CachedInput::Auto.of(dialect, None)), [0, 100]);
-        assert_eq!(CachedInput::Auto.of(Dialect::Openai, Some("api.groq.com")), 0);
+        assert_eq!(
+            [Dialect::Anthropic, Dialect::Openai].map(|dialect| CachedInput::Auto.percent_for(dialect, None)),
+            [0, 100]
+        );
+        assert_eq!(CachedInput::Auto.percent_for(Dialect::Openai, Some("api.groq.com")), 0);
     }
 }

@@ -26,7 +26,7 @@ impl Calendar {
     ///
     /// # Errors
     /// Returns an error if the time zone is unknown.
-    pub fn of(name: &str) -> Result<Self, String> {
+    pub fn for_zone(name: &str) -> Result<Self, String> {
         let zone = TimeZone::get(name)
             .map_err(|_| format!("unknown time zone \"{name}\"; use an IANA name, e.g. Europe/Berlin"))?;
         Ok(Self { zone })
@@ -48,7 +48,7 @@ impl Calendar {
     }
 
     /// Returns the time from `wall_us` until the quota resets, or `None` if `retry` does not wait for a reset.
-    pub fn until(&self, retry: Retry, wall_us: u64) -> Option<Duration> {
+    pub fn time_until_reset(&self, retry: Retry, wall_us: u64) -> Option<Duration> {
         let now = self.local(wall_us);
         let first = match retry {
             Retry::NextDay => now.date().tomorrow().ok()?,
@@ -80,7 +80,7 @@ impl Calendar {
     }
 
     /// Returns the time zone's offset from UTC, in quarter hours.
-    pub fn quarters_ahead(&self, wall_us: u64) -> i64 {
+    pub fn utc_offset_quarters(&self, wall_us: u64) -> i64 {
         i64::from(self.local(wall_us).offset().seconds()).div_euclid(900)
     }
 
@@ -112,30 +112,33 @@ mod tests {
         let shown = |day, month, quarter| Windows { day, month, quarter };
         assert_eq!(utc.windows(us("2026-10-31T23:59:59.999999Z")), shown(20_757, 681, 20_758 * 96 - 1));
         assert_eq!(utc.windows(us("2026-11-01T00:00:00Z")), shown(20_758, 682, 20_758 * 96));
-        let berlin = Calendar::of("Europe/Berlin").unwrap();
+        let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
         assert_eq!(berlin.windows(us("2026-10-31T22:59:59Z")), shown(20_757, 681, 20_758 * 96 - 5));
         assert_eq!(berlin.windows(us("2026-10-31T23:00:00Z")), shown(20_758, 682, 20_758 * 96 - 4));
     }
 
     #[test]
     fn the_wait_for_the_next_window_counts_elapsed_hours() {
-        let berlin = Calendar::of("Europe/Berlin").unwrap();
+        let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
         // Daylight saving time ends on this day, so it has 25 hours.
         let midnight = us("2026-10-24T22:00:00Z");
-        assert_eq!(berlin.until(Retry::NextDay, midnight), Some(Duration::from_secs(25 * 3_600)));
-        assert_eq!(berlin.until(Retry::NextMonth, us("2026-12-31T22:59:00Z")), Some(Duration::from_secs(60)));
-        assert_eq!(berlin.until(Retry::OnRelease, midnight), None);
-        // This day is a Sunday, so the clock change also delays the start of the next week by an hour.
-        assert_eq!(berlin.until(Retry::NextWeek, midnight), Some(Duration::from_secs(25 * 3_600)));
+        assert_eq!(berlin.time_until_reset(Retry::NextDay, midnight), Some(Duration::from_secs(25 * 3_600)));
         assert_eq!(
-            berlin.until(Retry::Quarter(midnight / 900_000_000 + 2), midnight),
+            berlin.time_until_reset(Retry::NextMonth, us("2026-12-31T22:59:00Z")),
+            Some(Duration::from_secs(60))
+        );
+        assert_eq!(berlin.time_until_reset(Retry::OnRelease, midnight), None);
+        // This day is a Sunday, so the clock change also delays the start of the next week by an hour.
+        assert_eq!(berlin.time_until_reset(Retry::NextWeek, midnight), Some(Duration::from_secs(25 * 3_600)));
+        assert_eq!(
+            berlin.time_until_reset(Retry::Quarter(midnight / 900_000_000 + 2), midnight),
             Some(Duration::from_secs(1_800))
         );
     }
 
     #[test]
     fn a_day_ends_at_midnight_in_its_zone() {
-        let berlin = Calendar::of("Europe/Berlin").unwrap();
+        let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
         assert_eq!(berlin.end_of_day(2027, 1, 31), Some(us("2027-01-31T23:00:00Z")));
         assert_eq!(Calendar::utc().end_of_day(2027, 2, 29), None);
     }
@@ -143,7 +146,7 @@ mod tests {
     #[test]
     fn an_unknown_time_zone_is_reported() {
         assert_eq!(
-            Calendar::of("Mars/Olympus").unwrap_err(),
+            Calendar::for_zone("Mars/Olympus").unwrap_err(),
             "unknown time zone \"Mars/Olympus\"; use an IANA name, e.g. Europe/Berlin"
         );
     }

@@ -1,12 +1,12 @@
 //! Validates a configuration and reports all problems together.
 
 use super::{
-    Auth, Config, Dialect, Http, Identity, Pool, Problem, Quotas, RedisServers, Scheduling, Seal, Secret, Target,
+    Auth, Config, Dialect, Encryption, Http, Identity, Pool, Problem, Quotas, RedisServers, Scheduling, Secret, Target,
     Traces, Upstream, Usage, address, cloud_check, issuer, marketplace,
 };
 use crate::calendar::Calendar;
 use crate::postgres_hosts;
-use dialects::profile_overrides::Own;
+use dialects::profile_overrides::ProfileOverrides;
 use http::HeaderValue;
 use reqwest::{Proxy, Url};
 use std::net::SocketAddr;
@@ -15,13 +15,13 @@ use std::net::SocketAddr;
 const PRIORITY_MAX: u8 = 9;
 
 /// The minimum length of an encryption key.
-const SEAL_LEAST: usize = 16;
+const ENCRYPTION_KEY_LEN_MIN: usize = 16;
 
 /// The maximum weight of a target.
 const WEIGHT_MAX: u32 = 1_000;
 
 /// The maximum size of a response that nodes can send to each other, leaving room for its headers.
-const ANSWER_BYTES_MAX: usize = 15 << 20;
+const RESPONSE_BYTES_MAX: usize = 15 << 20;
 
 pub(super) fn config(config: &Config) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -30,14 +30,14 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     scheduling(&config.scheduling, &mut found);
     upstream(&config.upstream, &mut found);
     for (name, value) in [("warn_at", config.tool_loops.warn_at), ("refuse_at", config.tool_loops.refuse_at)] {
-        above_zero("tool_loops", name, u64::from(value), &mut found);
+        require_positive("tool_loops", name, u64::from(value), &mut found);
     }
-    above_zero("responses", "retention_hours", config.responses.retention_hours, &mut found);
-    above_zero("idempotency", "ttl_hours", config.idempotency.ttl_hours, &mut found);
-    if config.idempotency.max_bytes > ANSWER_BYTES_MAX {
-        found.push(Problem::new("idempotency.max_bytes", format!("must be at most {ANSWER_BYTES_MAX}")));
+    require_positive("responses", "retention_hours", config.responses.retention_hours, &mut found);
+    require_positive("idempotency", "ttl_hours", config.idempotency.ttl_hours, &mut found);
+    if config.idempotency.max_bytes > RESPONSE_BYTES_MAX {
+        found.push(Problem::new("idempotency.max_bytes", format!("must be at most {RESPONSE_BYTES_MAX}")));
     }
-    above_zero("circuit", "open_ms", config.circuit.open_ms, &mut found);
+    require_positive("circuit", "open_ms", config.circuit.open_ms, &mut found);
     usage(&config.usage, &mut found);
     for (label, pool) in &config.provider.local.pools {
         self::pool(config, label, pool, &mut found);
@@ -48,12 +48,12 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     traces(&config.traces, &mut found);
     for (model, price) in &config.prices {
         if let Some((field, problem)) = price.problem() {
-            found.push(Problem::new(format!("prices.{}.{field}", quoted(model)), problem));
+            found.push(Problem::new(format!("prices.{}.{field}", quote(model)), problem));
         }
     }
     encryption_keys(&config.seal, &mut found);
-    above_zero("budgets", "max_tool_calls", config.budgets.max_tool_calls.into(), &mut found);
-    above_zero("price_catalogue", "every_hours", config.price_catalogue.every_hours, &mut found);
+    require_positive("budgets", "max_tool_calls", config.budgets.max_tool_calls.into(), &mut found);
+    require_positive("price_catalogue", "every_hours", config.price_catalogue.every_hours, &mut found);
     config.monthly_report.check(&mut found);
     config.batches.check(&mut found);
     let url = &config.price_catalogue.url;
@@ -73,13 +73,13 @@ fn upstream(upstream: &Upstream, found: &mut Vec<Problem>) {
         ("max_response_bytes", upstream.max_response_bytes as u64),
         ("max_event_bytes", upstream.max_event_bytes as u64),
     ] {
-        above_zero("upstream", name, value, found);
+        require_positive("upstream", name, value, found);
     }
     proxy(&upstream.proxy, found);
 }
 
 fn usage(usage: &Usage, found: &mut Vec<Problem>) {
-    above_zero("usage", "sync_interval_ms", usage.sync_interval_ms, found);
+    require_positive("usage", "sync_interval_ms", usage.sync_interval_ms, found);
     let rows = usage.retention_days;
     let sums = usage.sums_retention_days;
     if sums > 0 && (rows == 0 || sums < rows) {
@@ -103,14 +103,16 @@ fn traces(traces: &Traces, found: &mut Vec<Problem>) {
     }
 }
 
-fn encryption_keys(seal: &Seal, found: &mut Vec<Problem>) {
+fn encryption_keys(seal: &Encryption, found: &mut Vec<Problem>) {
     for (field, secret) in
         [("key", &seal.key)].into_iter().chain(seal.earlier_keys.iter().map(|key| ("earlier_keys", key)))
     {
         match secret.reveal() {
-            Ok(key) if key.is_empty() || key.len() >= SEAL_LEAST => {}
-            Ok(_) => found
-                .push(Problem::new(format!("seal.{field}"), format!("must be at least {SEAL_LEAST} characters long"))),
+            Ok(key) if key.is_empty() || key.len() >= ENCRYPTION_KEY_LEN_MIN => {}
+            Ok(_) => found.push(Problem::new(
+                format!("seal.{field}"),
+                format!("must be at least {ENCRYPTION_KEY_LEN_MIN} characters long"),
+            )),
             Err(error) => found.push(Problem::new(format!("seal.{field}"), error.to_string())),
         }
     }
@@ -120,21 +122,19 @@ fn aliases(config: &Config, found: &mut Vec<Problem>) {
     for (alias, model) in &config.aliases {
         if config.provider.local.pools.contains_key(alias) {
             found.push(Problem::new(
-                format!("aliases.{}", quoted(alias)),
+                format!("aliases.{}", quote(alias)),
                 "an alias cannot have the same name as a model",
             ));
         }
         if model.is_empty() || config.aliases.contains_key(model) {
-            found.push(Problem::new(
-                format!("aliases.{}", quoted(alias)),
-                "must refer to a model, not to another alias",
-            ));
+            found
+                .push(Problem::new(format!("aliases.{}", quote(alias)), "must refer to a model, not to another alias"));
         }
     }
 }
 
 fn quotas(quotas: &Quotas, found: &mut Vec<Problem>) {
-    if let Err(problem) = Calendar::of(&quotas.time_zone) {
+    if let Err(problem) = Calendar::for_zone(&quotas.time_zone) {
         found.push(Problem::new("quotas.time_zone", problem));
     }
     match quotas.alert_url.reveal() {
@@ -163,7 +163,7 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
         ("body_read_timeout_ms", http.body_read_timeout_ms),
         ("write_timeout_ms", http.write_timeout_ms),
     ] {
-        above_zero("http", name, value, found);
+        require_positive("http", name, value, found);
     }
     for origin in &http.allowed_origins {
         let is_one = Url::parse(origin).is_ok_and(|url| url.has_host() && url.path() == "/" && url.query().is_none());
@@ -174,7 +174,7 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
             found.push(Problem::new("http.allowed_origins", problem));
         }
     }
-    for proxy in http.trusted_proxies.iter().filter(|proxy| crate::listener::network(proxy).is_none()) {
+    for proxy in http.trusted_proxies.iter().filter(|proxy| crate::listener::parse_network(proxy).is_none()) {
         let problem = format!(
             "`{proxy}` is not a valid address; use an IP address or a CIDR range, such as 10.0.0.7 or 10.0.0.0/8"
         );
@@ -201,9 +201,9 @@ fn identity(identity: &Identity, found: &mut Vec<Problem>) {
     let redis = "must be empty or have the format redis://:PASSWORD@HOST:PORT; separate cluster hosts with commas, use \
          rediss:// for TLS, and add ?ssl_ca_certs=FILE for a custom CA";
     url("redis_url", &identity.redis_url, |url| RedisServers::parse(url).is_some(), redis);
-    above_zero("identity", "cache_ttl_ms", identity.cache_ttl_ms, found);
-    above_zero("identity", "cached_keys", identity.cached_keys, found);
-    above_zero("identity", "snapshot_refresh_ms", identity.snapshot_refresh_ms, found);
+    require_positive("identity", "cache_ttl_ms", identity.cache_ttl_ms, found);
+    require_positive("identity", "cached_keys", identity.cached_keys, found);
+    require_positive("identity", "snapshot_refresh_ms", identity.snapshot_refresh_ms, found);
     if identity.admin_key.is_empty() {
         found.push(Problem::new("identity.admin_key", "is required; we recommend setting it as env:NAME or file:PATH"));
     } else if let Err(error) = identity.admin_key.reveal() {
@@ -243,7 +243,7 @@ fn scheduling(scheduling: &Scheduling, found: &mut Vec<Problem>) {
 }
 
 fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
-    let table = format!("provider.local.{}", quoted(label));
+    let table = format!("provider.local.{}", quote(label));
     if label.is_empty() || label.matches('*').count() > 1 {
         found.push(Problem::new(table.clone(), "must be a model name or a pattern with at most one `*`"));
     }
@@ -278,7 +278,7 @@ fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
         }
         self::target(target, &mut problem);
         if target.dialect == Dialect::Marketplace
-            && let Some(message) = marketplace::target(label, &target.upstream_model)
+            && let Some(message) = marketplace::check_target(label, &target.upstream_model)
         {
             problem("upstream_model", message);
         }
@@ -321,7 +321,7 @@ fn target(target: &Target, problem: &mut impl FnMut(&str, String)) {
         problem("base_url", found);
     }
     match target.api_key.reveal() {
-        _ if let Some(right) = target.api_key.likely_meant() => {
+        _ if let Some(right) = target.api_key.suggested_reference() => {
             problem("api_key", format!("uses an unsupported syntax; write `{right}` instead"))
         }
         Ok(key) if HeaderValue::try_from(&key).is_ok() => {}
@@ -331,7 +331,7 @@ fn target(target: &Target, problem: &mut impl FnMut(&str, String)) {
         ),
         Err(error) => problem("api_key", error.to_string()),
     }
-    if let Err(error) = Own::new(&target.takes, None, &target.upstream_model) {
+    if let Err(error) = ProfileOverrides::new(&target.takes, None, &target.upstream_model) {
         problem("takes", error);
     }
     if !(1..=WEIGHT_MAX).contains(&target.weight) {
@@ -349,14 +349,14 @@ pub(super) fn serves(config: &Config, model: &str) -> bool {
     })
 }
 
-fn above_zero(section: &str, name: &str, value: u64, found: &mut Vec<Problem>) {
+fn require_positive(section: &str, name: &str, value: u64, found: &mut Vec<Problem>) {
     if value == 0 {
         found.push(Problem::new(format!("{section}.{name}"), "must be greater than 0"));
     }
 }
 
 /// Formats a name as a TOML key, with quotes where needed.
-pub fn quoted(name: &str) -> String {
+pub fn quote(name: &str) -> String {
     let bare = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
     if bare { name.to_owned() } else { format!("\"{name}\"") }
 }

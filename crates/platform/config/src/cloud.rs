@@ -37,27 +37,28 @@ impl Auth {
 /// the requests sent to such a host.
 ///
 /// Sources: `vertex/_client.py`, `foundry.py` and `bedrock/_mantle.py` of anthropic; AWS, "Amazon Bedrock endpoints".
-pub(super) fn of_host(host: &str) -> Option<(Auth, &str)> {
-    let between = |head: &str, tail: &str| host.strip_prefix(head)?.strip_suffix(tail).filter(|word| is_word(word));
+pub(super) fn parse_cloud_host(host: &str) -> Option<(Auth, &str)> {
+    let between =
+        |head: &str, tail: &str| host.strip_prefix(head)?.strip_suffix(tail).filter(|word| is_host_label(word));
     let google = between("", "-aiplatform.googleapis.com").or_else(|| between("aiplatform.", ".rep.googleapis.com"));
     let google = google.or((host == "aiplatform.googleapis.com").then_some("global"));
     let azure = [".openai.azure.com", ".services.ai.azure.com", ".cognitiveservices.azure.com"];
     let azure = azure.iter().find_map(|tail| between("", tail)).map(|_| "");
     let aws = between("bedrock-runtime.", ".amazonaws.com").or_else(|| between("bedrock-mantle.", ".api.aws"));
     // `bedrock-runtime.s3.amazonaws.com` would be a customer's S3 bucket.
-    let aws = aws.filter(|region| is_region_of_aws(region));
+    let aws = aws.filter(|region| is_aws_region(region));
     [(Auth::Google, google), (Auth::Azure, azure), (Auth::Aws, aws)]
         .into_iter()
         .find_map(|(auth, region)| Some((auth, region?)))
 }
 
 /// Returns whether a string can be part of a host name.
-pub fn is_word(text: &str) -> bool {
+pub fn is_host_label(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 
 /// Returns whether a string has the format of an AWS region, e.g. `eu-central-1`.
-pub(super) fn is_region_of_aws(region: &str) -> bool {
+pub(super) fn is_aws_region(region: &str) -> bool {
     let Some((words, number)) = region.rsplit_once('-') else { return false };
     words.contains('-')
         && words.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
@@ -89,7 +90,7 @@ impl Target {
     /// derives the URL.
     pub(super) fn complete(&mut self, label: &str) {
         if self.region.is_empty() {
-            self.region = of_host(&self.host()).map(|(_, region)| region.to_owned()).unwrap_or_default();
+            self.region = parse_cloud_host(&self.host()).map(|(_, region)| region.to_owned()).unwrap_or_default();
         }
         if self.auth == Auth::Key {
             return;
@@ -128,12 +129,12 @@ impl Target {
             Auth::Azure => format!("{resource}.openai.azure.com"),
             Auth::Aws => format!("bedrock-runtime.{region}.amazonaws.com"),
         };
-        of_host(&host).is_some().then_some(host)
+        parse_cloud_host(&host).is_some().then_some(host)
     }
 }
 
 /// The location settings that pools and targets have in common.
-struct Place<'a> {
+struct LocationFields<'a> {
     auth: Auth,
     is_claude: bool,
     base_url: &'a mut String,
@@ -142,7 +143,7 @@ struct Place<'a> {
     resource: &'a mut String,
 }
 
-impl Place<'_> {
+impl LocationFields<'_> {
     fn fill(self, variables: &CloudVariables) {
         let set = |value: &mut String, names: &[&str]| {
             if value.is_empty() {
@@ -157,7 +158,7 @@ impl Place<'_> {
             variables.endpoint(self.auth).unwrap_or_default().clone_into(self.base_url);
         }
         let url = Url::parse(self.base_url).ok();
-        let host_says_region = url.as_ref().and_then(Url::host_str).and_then(of_host).is_some();
+        let host_says_region = url.as_ref().and_then(Url::host_str).and_then(parse_cloud_host).is_some();
         if self.auth == Auth::Google {
             set(self.project, &["GOOGLE_CLOUD_PROJECT", "GCLOUD_PROJECT", "ANTHROPIC_VERTEX_PROJECT_ID"]);
         }
@@ -179,17 +180,17 @@ impl Pool {
         let spoken: Vec<_> = self.targets(label).iter().map(|target| target.dialect == Dialect::Anthropic).collect();
         let Self { auth, base_url, region, project, resource, targets, .. } = self;
         if targets.is_empty() {
-            Place { auth: *auth, is_claude: spoken[0], base_url, region, project, resource }.fill(variables);
+            LocationFields { auth: *auth, is_claude: spoken[0], base_url, region, project, resource }.fill(variables);
         }
         for (Target { auth, base_url, region, project, resource, .. }, is_claude) in targets.iter_mut().zip(spoken) {
-            Place { auth: *auth, is_claude, base_url, region, project, resource }.fill(variables);
+            LocationFields { auth: *auth, is_claude, base_url, region, project, resource }.fill(variables);
         }
     }
 }
 
 impl Config {
     /// Stores the cloud environment variables, and uses them to fill in the unset settings of all targets.
-    pub fn find_clouds(&mut self, variables: CloudVariables) {
+    pub fn apply_cloud_variables(&mut self, variables: CloudVariables) {
         self.provider.local.pools.iter_mut().for_each(|(label, pool)| pool.fill(label, &variables));
         self.cloud_variables = variables;
     }
@@ -200,7 +201,7 @@ impl Config {
     /// environment already sends those credentials.
     pub(super) fn trusts(&self, target: &Target) -> bool {
         let Ok(url) = Url::parse(&target.base_url) else { return false };
-        let is_own = url.host_str().and_then(of_host).is_some_and(|(auth, _)| auth == target.auth);
+        let is_own = url.host_str().and_then(parse_cloud_host).is_some_and(|(auth, _)| auth == target.auth);
         let is_same = |other: &str| Url::parse(other).is_ok_and(|other| other.origin() == url.origin());
         let mut in_file = self.provider.local.pools.iter().flat_map(|(label, pool)| pool.targets(label));
         is_own && url.scheme() == "https" && url.port().is_none()

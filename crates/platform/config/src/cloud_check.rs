@@ -1,6 +1,6 @@
 //! Validates a target's cloud and region settings.
 
-use super::cloud::{is_region_of_aws, is_word, of_host};
+use super::cloud::{is_aws_region, is_host_label, parse_cloud_host};
 use super::{Auth, DeploymentType, Dialect, Target};
 use reqwest::Url;
 
@@ -8,20 +8,20 @@ use reqwest::Url;
 pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
     let Target { auth, region, project, resource, .. } = target;
     let host = target.host();
-    let (at, region_of_host) = of_host(&host).unwrap_or((*auth, ""));
+    let (at, region_of_host) = parse_cloud_host(&host).unwrap_or((*auth, ""));
     let mut found = Vec::new();
     let mut wrong =
         |is_so: bool, key: &'static str, problem: &str| found.extend(is_so.then(|| (key, problem.to_owned())));
 
     if *auth == Auth::Aws {
         wrong(
-            !is_region_of_aws(region),
+            !is_aws_region(region),
             "region",
             "must be an AWS region, e.g. `eu-central-1`; set this key or the AWS_REGION environment variable",
         );
     } else {
         wrong(
-            !region.is_empty() && !is_word(region),
+            !region.is_empty() && !is_host_label(region),
             "region",
             "can contain only lowercase letters, digits and `-`, e.g. `eu`",
         );

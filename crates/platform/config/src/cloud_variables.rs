@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The name prefixes of the cloud environment variables.
-const BEGINNINGS: [&str; 11] = [
+const PREFIXES: [&str; 11] = [
     "GOOGLE_",
     "GCLOUD_",
     "GCE_",
@@ -37,9 +37,9 @@ impl fmt::Debug for CloudVariables {
 
 impl CloudVariables {
     /// Collects the cloud variables from an environment. An empty variable counts as unset.
-    pub fn of(environment: &[(OsString, OsString)]) -> Self {
+    pub fn from_env(environment: &[(OsString, OsString)]) -> Self {
         let texts = environment.iter().filter_map(|(name, value)| name.to_str().zip(value.to_str()));
-        let is_known = |name: &str| name == "HOME" || BEGINNINGS.iter().any(|start| name.starts_with(start));
+        let is_known = |name: &str| name == "HOME" || PREFIXES.iter().any(|start| name.starts_with(start));
         let known = texts.filter(|(name, value)| is_known(name) && !value.is_empty());
         Self(Arc::new(known.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
     }

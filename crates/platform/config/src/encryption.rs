@@ -6,7 +6,7 @@
 //!
 //! The key is global to the process and is set before anything is read, so that no write path can omit it.
 
-use crate::Seal;
+use crate::Encryption;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::pbkdf2;
 use sha2::{Digest, Sha256};
@@ -14,9 +14,9 @@ use std::num::NonZeroU32;
 use std::sync::OnceLock;
 
 /// The prefix of encrypted data. Neither JSON nor a backup starts with it.
-const MARK: &[u8] = b"tokligence sealed 1\n";
+const MAGIC: &[u8] = b"tokligence sealed 1\n";
 /// The prefix of data that is encrypted with a passphrase.
-const BY_PASSPHRASE: &[u8] = b"tokligence sealed by passphrase 1\n";
+const PASSPHRASE_MAGIC: &[u8] = b"tokligence sealed by passphrase 1\n";
 
 /// The number of PBKDF2-HMAC-SHA256 iterations for a passphrase. Source: OWASP, "Password Storage Cheat Sheet",
 /// 2026-12.
@@ -29,23 +29,23 @@ static KEYS: OnceLock<Vec<LessSafeKey>> = OnceLock::new();
 /// An encryption key that is separate from the process keys, for data that a client holds and sends back, such as a
 /// browser's sign-in.
 #[derive(Debug)]
-pub struct Sealer(LessSafeKey);
+pub struct Cipher(LessSafeKey);
 
-impl Sealer {
+impl Cipher {
     /// Derives a key for one purpose from a secret.
-    pub fn of(purpose: &str, secret: &str) -> Self {
+    pub fn derive(purpose: &str, secret: &str) -> Self {
         let purpose = Sha256::digest(purpose.as_bytes());
-        Self(key_of(Sha256::new().chain_update(purpose).chain_update(secret).finalize()))
+        Self(key_from_bytes(Sha256::new().chain_update(purpose).chain_update(secret).finalize()))
     }
 
     /// Encrypts a string and returns it in hexadecimal.
-    pub fn seal(&self, text: &str) -> String {
-        hex::encode(seal(&self.0, &[], "", text.as_bytes()))
+    pub fn encrypt(&self, text: &str) -> String {
+        hex::encode(encrypt_with_key(&self.0, &[], "", text.as_bytes()))
     }
 
     /// Decrypts a string. Returns `None` unless the string was encrypted with this key.
-    pub fn open(&self, sealed: &str) -> Option<String> {
-        open(&self.0, "", &hex::decode(sealed).ok()?).and_then(|text| String::from_utf8(text).ok())
+    pub fn decrypt(&self, sealed: &str) -> Option<String> {
+        decrypt_with_key(&self.0, "", &hex::decode(sealed).ok()?).and_then(|text| String::from_utf8(text).ok())
     }
 }
 
@@ -54,41 +54,41 @@ impl Sealer {
 #[error(
     "the data was encrypted with a different key; restore the previous `seal.key`, or add it to `seal.earlier_keys`"
 )]
-pub struct Unopened;
+pub struct DecryptError;
 
 /// Installs the keys of this process. Only the first call has an effect.
 ///
 /// # Errors
 /// Returns an error if a key cannot be resolved.
-pub fn install(config: &Seal) -> Result<(), String> {
+pub fn install(config: &Encryption) -> Result<(), String> {
     let mut keys = Vec::new();
     for secret in [&config.key].into_iter().chain(&config.earlier_keys).filter(|secret| !secret.is_empty()) {
         let text = secret.reveal().map_err(|error| format!("seal: {error}"))?;
-        keys.push(key_of(Sha256::new().chain_update(b"tokligence seal").chain_update(text).finalize()));
+        keys.push(key_from_bytes(Sha256::new().chain_update(b"tokligence seal").chain_update(text).finalize()));
     }
     let _ = KEYS.set(keys);
     Ok(())
 }
 
-fn key_of(bytes: impl AsRef<[u8]>) -> LessSafeKey {
+fn key_from_bytes(bytes: impl AsRef<[u8]>) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes.as_ref()).expect("a key of 32 bytes"))
 }
 
 /// Returns whether new data is encrypted.
-pub fn is_on() -> bool {
+pub fn is_enabled() -> bool {
     KEYS.get().is_some_and(|keys| !keys.is_empty())
 }
 
 /// Returns whether `bytes` is encrypted.
-pub fn is_sealed(bytes: &[u8]) -> bool {
-    bytes.starts_with(MARK)
+pub fn is_encrypted(bytes: &[u8]) -> bool {
+    bytes.starts_with(MAGIC)
 }
 
 /// Encrypts bytes and binds them to `place`, so that they cannot be decrypted for another place. Without a key, returns
 /// the bytes unchanged.
-pub fn sealed(place: &str, bytes: &[u8]) -> Vec<u8> {
+pub fn encrypt(place: &str, bytes: &[u8]) -> Vec<u8> {
     match KEYS.get().and_then(|keys| keys.first()) {
-        Some(key) => seal(key, MARK, place, bytes),
+        Some(key) => encrypt_with_key(key, MAGIC, place, bytes),
         None => bytes.to_vec(),
     }
 }
@@ -97,36 +97,36 @@ pub fn sealed(place: &str, bytes: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// Returns an error if none of this process's keys can decrypt the bytes.
-pub fn opened(place: &str, bytes: Vec<u8>) -> Result<Vec<u8>, Unopened> {
-    let Some(sealed) = bytes.strip_prefix(MARK) else { return Ok(bytes) };
-    KEYS.get().into_iter().flatten().find_map(|key| open(key, place, sealed)).ok_or(Unopened)
+pub fn decrypt(place: &str, bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
+    let Some(sealed) = bytes.strip_prefix(MAGIC) else { return Ok(bytes) };
+    KEYS.get().into_iter().flatten().find_map(|key| decrypt_with_key(key, place, sealed)).ok_or(DecryptError)
 }
 
 /// Encrypts a file's content with a user's passphrase.
-pub fn with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
+pub fn encrypt_with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
     let salt: [u8; SALT_LEN] = random();
-    let mark = [BY_PASSPHRASE, &salt].concat();
-    seal(&hashed(passphrase, &salt), &mark, "", bytes)
+    let mark = [PASSPHRASE_MAGIC, &salt].concat();
+    encrypt_with_key(&derive_key(passphrase, &salt), &mark, "", bytes)
 }
 
 /// Decrypts content that was encrypted with a passphrase. Other content is returned unchanged.
 ///
 /// # Errors
 /// Returns an error if the passphrase is missing or incorrect.
-pub fn without_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    let Some((salt, sealed)) = bytes.strip_prefix(BY_PASSPHRASE).and_then(|rest| rest.split_at_checked(SALT_LEN))
+pub fn decrypt_with_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    let Some((salt, sealed)) = bytes.strip_prefix(PASSPHRASE_MAGIC).and_then(|rest| rest.split_at_checked(SALT_LEN))
     else {
         return Ok(bytes);
     };
     let passphrase = passphrase.ok_or("the file is encrypted; provide its passphrase with --passphrase-file")?;
-    let opened = open(&hashed(passphrase, salt), "", sealed);
+    let opened = decrypt_with_key(&derive_key(passphrase, salt), "", sealed);
     opened.ok_or_else(|| "the passphrase is incorrect, or the file is corrupt".to_owned())
 }
 
-fn hashed(passphrase: &str, salt: &[u8]) -> LessSafeKey {
+fn derive_key(passphrase: &str, salt: &[u8]) -> LessSafeKey {
     let mut key = [0; 32];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt, passphrase.as_bytes(), &mut key);
-    key_of(key)
+    key_from_bytes(key)
 }
 
 fn random<const N: usize>() -> [u8; N] {
@@ -135,7 +135,7 @@ fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
-fn seal(key: &LessSafeKey, mark: &[u8], place: &str, bytes: &[u8]) -> Vec<u8> {
+fn encrypt_with_key(key: &LessSafeKey, mark: &[u8], place: &str, bytes: &[u8]) -> Vec<u8> {
     let nonce: [u8; NONCE_LEN] = random();
     let mut sealed = bytes.to_vec();
     let done =
@@ -144,7 +144,7 @@ fn seal(key: &LessSafeKey, mark: &[u8], place: &str, bytes: &[u8]) -> Vec<u8> {
     [mark, &nonce, &sealed].concat()
 }
 
-fn open(key: &LessSafeKey, place: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+fn decrypt_with_key(key: &LessSafeKey, place: &str, sealed: &[u8]) -> Option<Vec<u8>> {
     let (nonce, rest) = sealed.split_at_checked(NONCE_LEN)?;
     let mut rest = rest.to_vec();
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
@@ -159,32 +159,42 @@ mod tests {
 
     #[test]
     fn ciphertext_decrypts_only_with_its_key_and_context() {
-        let key = key_of([1; 32]);
-        let other = key_of([2; 32]);
-        let sealed = seal(&key, MARK, "a", b"hunter2");
-        let rest = sealed.strip_prefix(MARK).unwrap();
+        let key = key_from_bytes([1; 32]);
+        let other = key_from_bytes([2; 32]);
+        let sealed = encrypt_with_key(&key, MAGIC, "a", b"hunter2");
+        let rest = sealed.strip_prefix(MAGIC).unwrap();
         assert!(!sealed.windows(6).any(|part| part == b"hunter"));
-        assert_eq!(open(&key, "a", rest).as_deref(), Some(&b"hunter2"[..]));
-        assert_eq!((open(&key, "b", rest), open(&other, "a", rest), open(&key, "a", &rest[..9])), (None, None, None));
-        assert_eq!(opened("a", sealed), Err(Unopened), "this process has no key");
-        assert_eq!((opened("a", b"{}".to_vec()), self::sealed("a", b"{}")), (Ok(b"{}".to_vec()), b"{}".to_vec()));
+        assert_eq!(decrypt_with_key(&key, "a", rest).as_deref(), Some(&b"hunter2"[..]));
+        assert_eq!(
+            (
+                decrypt_with_key(&key, "b", rest),
+                decrypt_with_key(&other, "a", rest),
+                decrypt_with_key(&key, "a", &rest[..9])
+            ),
+            (None, None, None)
+        );
+        assert_eq!(decrypt("a", sealed), Err(DecryptError), "this process has no key");
+        assert_eq!((decrypt("a", b"{}".to_vec()), self::encrypt("a", b"{}")), (Ok(b"{}".to_vec()), b"{}".to_vec()));
     }
 
     #[test]
     fn a_cipher_decrypts_data_encrypted_with_its_secret_and_purpose() {
-        let sealed = Sealer::of("a", "secret").seal("hello");
+        let sealed = Cipher::derive("a", "secret").encrypt("hello");
         assert!(!sealed.contains(&hex::encode("hello")));
-        assert_eq!(Sealer::of("a", "secret").open(&sealed).as_deref(), Some("hello"));
-        assert_eq!((Sealer::of("b", "secret").open(&sealed), Sealer::of("a", "other").open(&sealed)), (None, None));
-        assert_eq!(Sealer::of("a", "secret").open("zz"), None);
+        assert_eq!(Cipher::derive("a", "secret").decrypt(&sealed).as_deref(), Some("hello"));
+        assert_eq!(
+            (Cipher::derive("b", "secret").decrypt(&sealed), Cipher::derive("a", "other").decrypt(&sealed)),
+            (None, None)
+        );
+        assert_eq!(Cipher::derive("a", "secret").decrypt("zz"), None);
     }
 
     #[test]
     fn a_passphrase_decrypts_what_it_encrypted() {
-        let sealed = with_passphrase("correct horse", b"a backup");
-        assert_eq!(without_passphrase(Some("correct horse"), sealed.clone()).as_deref(), Ok(&b"a backup"[..]));
-        assert!(without_passphrase(None, sealed.clone()).unwrap_err().contains("--passphrase-file"));
-        assert!(without_passphrase(Some("battery"), sealed).unwrap_err().contains("passphrase is incorrect"));
-        assert_eq!(without_passphrase(None, b"plain".to_vec()).as_deref(), Ok(&b"plain"[..]));
+        let sealed = encrypt_with_passphrase("correct horse", b"a backup");
+        assert_eq!(decrypt_with_passphrase(Some("correct horse"), sealed.clone()).as_deref(), Ok(&b"a backup"[..]));
+        assert!(decrypt_with_passphrase(None, sealed.clone()).unwrap_err().contains("--passphrase-file"));
+        assert!(decrypt_with_passphrase(Some("battery"), sealed).unwrap_err().contains("passphrase is incorrect"));
+        assert_eq!(decrypt_with_passphrase(None, b"plain".to_vec()).as_deref(), Ok(&b"plain"[..]));
     }
 }

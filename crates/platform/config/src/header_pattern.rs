@@ -10,7 +10,7 @@ pub struct HeaderPattern(String);
 
 impl HeaderPattern {
     /// Returns whether a lowercase header name matches the pattern.
-    pub fn fits(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         self.0.strip_suffix('*').map_or(self.0 == name, |start| name.starts_with(start))
     }
 }
@@ -51,9 +51,9 @@ mod tests {
     #[test]
     fn names_and_prefixes_are_parsed_as_users_write_them() {
         let pattern = |text: &str| text.parse::<HeaderPattern>().unwrap();
-        assert!(pattern("X-Title").fits("x-title") && !pattern("X-Title").fits("x-title-2"));
-        assert!(pattern(" Helicone-*").fits("helicone-auth") && pattern("Referer:").fits("referer"));
-        assert!(pattern("*").fits("anything"));
+        assert!(pattern("X-Title").matches("x-title") && !pattern("X-Title").matches("x-title-2"));
+        assert!(pattern(" Helicone-*").matches("helicone-auth") && pattern("Referer:").matches("referer"));
+        assert!(pattern("*").matches("anything"));
         for text in ["", "a b", "x-*-y"] {
             assert!(text.parse::<HeaderPattern>().is_err(), "{text}");
         }

@@ -169,7 +169,7 @@ fn is_loopback(host: &str) -> bool {
 
 /// Returns the gateway's URL as seen by the sender of a request, for use when `address` is not set. An issuer never
 /// redirects users to a URL that is not registered with it.
-pub fn seen_address(headers: &HeaderMap, authority: Option<&str>) -> String {
+pub fn request_base_url(headers: &HeaderMap, authority: Option<&str>) -> String {
     let text = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next().map(str::trim);
     let host = text("x-forwarded-host").or_else(|| text("host")).or(authority).unwrap_or("localhost");
     let is_here = is_loopback(host.rsplit_once(':').map_or(host, |(name, _)| name));

@@ -48,13 +48,13 @@ pub use base::Problem;
 pub use batches::Batches;
 pub use budgets::Budgets;
 pub use cached_input::CachedInput;
-pub use check::quoted;
+pub use check::quote;
 pub use cloud::Auth;
-pub use cloud::is_word;
+pub use cloud::is_host_label;
 pub use cloud_variables::{CloudVariables, TokenService};
 pub use dialects::tokens::Tokenizer;
 pub use header_pattern::HeaderPattern;
-pub use issuer::{ClaimValues, Issuer, KUBERNETES, ROLES, seen_address};
+pub use issuer::{ClaimValues, Issuer, KUBERNETES, ROLES, request_base_url};
 use ledger::model::PoolLimits;
 pub use ledger::model::{DegradedMode, NodeId};
 pub use listener::Http;
@@ -63,10 +63,10 @@ pub use monthly_report::MonthlyReport;
 pub use pool::{Api, Cache, Dialect, MaxTokensField, Pool, PoolMode, Target};
 pub use postgres_url::postgres_hosts;
 pub use prices::{ImagePrice, Price, Rate};
-pub use quotas::{AlertForm, Quotas};
+pub use quotas::{AlertFormat, Quotas};
 pub use redis_servers::{RedisServers, TlsFiles};
 pub use regions::{DeploymentType, Location};
-pub use replicas::{FindReplicas, Replicas, replica_address};
+pub use replicas::{ReplicaDiscovery, Replicas, replica_address};
 pub use secret::{Secret, SecretError};
 pub use suggestions::nearest;
 pub use time_rule::pool_limits;
@@ -114,7 +114,7 @@ pub struct Config {
     /// Named secrets for models that are added at runtime, as `NAME = "env:VARIABLE"`.
     pub secrets: BTreeMap<String, Secret>,
     /// The keys that encrypt secrets on disk and in the database.
-    pub seal: Seal,
+    pub seal: Encryption,
     /// The time zone and the alert settings for quotas.
     pub quotas: Quotas,
     /// The token prices, by model or pool.
@@ -158,7 +158,7 @@ impl Default for Traces {
 /// all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Seal {
+pub struct Encryption {
     /// The encryption key, which is kept outside the data directory and the database. If it is empty, secrets are
     /// stored in files that only their owner can read.
     pub key: Secret,
@@ -320,7 +320,7 @@ pub enum CapacityModel {
 
 impl CapacityModel {
     /// Returns the subset of a pool's limits that is enforced.
-    pub fn of(self, limits: PoolLimits) -> PoolLimits {
+    pub fn enforced_limits(self, limits: PoolLimits) -> PoolLimits {
         match self {
             Self::Simple => PoolLimits { requests: limits.requests, ..PoolLimits::default() },
             Self::MultiDimensional => limits,
@@ -393,7 +393,7 @@ impl WorkMode {
     }
 
     /// Returns a human-readable description of the mode.
-    pub fn meaning(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Auto => {
                 "requests are forwarded unchanged to targets that use the client's API format, and translated for \
@@ -476,7 +476,7 @@ impl Default for ToolLoops {
 #[serde(default, deny_unknown_fields)]
 pub struct Provider {
     /// The models that are listed in this configuration.
-    pub local: Local,
+    pub local: LocalProvider,
     /// The settings for buying and selling model capacity on the marketplace.
     pub marketplace: Marketplace,
 }
@@ -484,7 +484,7 @@ pub struct Provider {
 /// The `[provider.local]` section, which has the `enabled` flag and one table per pool.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Local {
+pub struct LocalProvider {
     /// Whether the pools in this section are served.
     pub enabled: bool,
     /// The pools, keyed by a model name or by a pattern with one wildcard.
@@ -492,7 +492,7 @@ pub struct Local {
     pub pools: BTreeMap<String, Pool>,
 }
 
-impl Default for Local {
+impl Default for LocalProvider {
     fn default() -> Self {
         Self { enabled: true, pools: BTreeMap::new() }
     }
@@ -511,7 +511,7 @@ impl Config {
     }
 
     /// Returns warnings about settings that are valid but probably unintended.
-    pub fn advice(&self) -> Vec<Problem> {
+    pub fn warnings(&self) -> Vec<Problem> {
         warnings::config(self)
     }
 }

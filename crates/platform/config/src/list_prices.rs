@@ -84,7 +84,7 @@ impl Seller {
             let is_regional = host.ends_with(".api.openai.com");
             return Some(Self { prefixes: vec![format!("{prefix}/")], has_deployments: false, is_regional });
         }
-        let cloud = Location::cloud_of(host)?;
+        let cloud = Location::cloud_for_host(host)?;
         // A model that a customer deploys on Vertex AI is billed by machine hours.
         if url.path().contains("/endpoints/") && !url.path().contains("/endpoints/openapi") {
             return None;

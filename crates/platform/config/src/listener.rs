@@ -76,11 +76,11 @@ impl Default for Http {
 impl Http {
     /// Returns the networks of the trusted proxies.
     pub fn proxies(&self) -> Vec<IpNet> {
-        self.trusted_proxies.iter().filter_map(|proxy| network(proxy)).collect()
+        self.trusted_proxies.iter().filter_map(|proxy| parse_network(proxy)).collect()
     }
 }
 
 /// Parses a network or a single address.
-pub(crate) fn network(text: &str) -> Option<IpNet> {
+pub(crate) fn parse_network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| Some(text.parse::<IpAddr>().ok()?.into()))
 }

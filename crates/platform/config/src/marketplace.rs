@@ -1,7 +1,7 @@
 //! The `[provider.marketplace]` section, which controls how this gateway buys capacity from others and sells its spare
 //! capacity.
 
-use super::{Config, Dialect, Problem, Secret, address, quoted};
+use super::{Config, Dialect, Problem, Secret, address, quote};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -156,7 +156,7 @@ impl Publication {
         }
         let vendor = targets.iter().find_map(|target| {
             let url = reqwest::Url::parse(&target.base_url).ok()?;
-            market_protocol::vendors::vendor_of(url.host_str()?)
+            market_protocol::vendors::find_vendor(url.host_str()?)
         });
         if let Some(vendor) = vendor {
             let message =
@@ -187,7 +187,7 @@ impl Publication {
 
 impl Marketplace {
     /// Returns whether a supplier in this region can serve requests. A supplier without a region counts as `anywhere`.
-    pub fn takes_region(&self, region: &str) -> bool {
+    pub fn allows_region(&self, region: &str) -> bool {
         let is = |one: &str| one.trim().eq_ignore_ascii_case(region.trim());
         match &self.supplier_regions[..] {
             [] => is(&self.region) || self.region.trim().is_empty() || is("") || is("anywhere"),
@@ -266,9 +266,9 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
 }
 
 /// Validates a marketplace target, which has no URL and must refer to a single model.
-pub(super) fn target(label: &str, upstream_model: &str) -> Option<String> {
+pub(super) fn check_target(label: &str, upstream_model: &str) -> Option<String> {
     let is_pattern = label.contains('*') && upstream_model.is_empty();
-    is_pattern.then(|| format!("is required because {} is a pattern that matches multiple models", quoted(label)))
+    is_pattern.then(|| format!("is required because {} is a pattern that matches multiple models", quote(label)))
 }
 
 #[cfg(test)]

@@ -33,9 +33,12 @@ impl Default for MonthlyReport {
 
 impl MonthlyReport {
     pub(super) fn check(&self, found: &mut Vec<Problem>) {
-        const BY: [&str; 7] = ["key", "user", "team", "model", "provider", "tag", "day"];
-        if self.by.is_empty() || self.by.iter().any(|by| !BY.contains(&by.as_str())) {
-            found.push(Problem::new("monthly_report.by", format!("must contain one or more of {}", BY.join(", "))));
+        const GROUP_BY_OPTIONS: [&str; 7] = ["key", "user", "team", "model", "provider", "tag", "day"];
+        if self.by.is_empty() || self.by.iter().any(|by| !GROUP_BY_OPTIONS.contains(&by.as_str())) {
+            found.push(Problem::new(
+                "monthly_report.by",
+                format!("must contain one or more of {}", GROUP_BY_OPTIONS.join(", ")),
+            ));
         }
         if !(1..=28).contains(&self.day) {
             found.push(Problem::new("monthly_report.day", "must be between 1 and 28"));

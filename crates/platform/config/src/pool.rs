@@ -160,7 +160,7 @@ impl Dialect {
     }
 
     /// Returns the API format of a provider family.
-    pub fn of(family: Family) -> Self {
+    pub fn from_family(family: Family) -> Self {
         match family {
             Family::Openai => Self::Openai,
             Family::Anthropic => Self::Anthropic,
@@ -376,7 +376,7 @@ impl Pool {
     /// Returns the pool's `targets`, or a single implicit target with the pool's name. Each base URL is normalized,
     /// regardless of how much of the path was configured.
     pub fn targets(&self, label: &str) -> Vec<Target> {
-        let mut targets = self.written_targets(label);
+        let mut targets = self.configured_targets(label);
         for target in &mut targets {
             target.complete(label);
             target.base_url = address::base_url(target.dialect, &target.base_url);
@@ -384,11 +384,11 @@ impl Pool {
         targets
     }
 
-    pub(super) fn written_targets(&self, label: &str) -> Vec<Target> {
-        if self.targets.is_empty() { vec![self.itself(label)] } else { self.targets.clone() }
+    pub(super) fn configured_targets(&self, label: &str) -> Vec<Target> {
+        if self.targets.is_empty() { vec![self.implicit_target(label)] } else { self.targets.clone() }
     }
 
-    fn itself(&self, label: &str) -> Target {
+    fn implicit_target(&self, label: &str) -> Target {
         Target {
             name: label.to_owned(),
             dialect: self.dialect,
@@ -422,9 +422,10 @@ impl Pool {
         let requests = rate(self.max_rps, self.max_rpm);
         let of_provider = |units: u64| (units > 0).then(|| BucketLimit { rate: Rate::per_min(units), burst: units });
         PoolLimits {
-            tokens: tokens.map(|rate| BucketLimit { rate, burst: chosen(self.burst_tokens, || rate.burst(4)) }),
+            tokens: tokens
+                .map(|rate| BucketLimit { rate, burst: nonzero_or_else(self.burst_tokens, || rate.burst(4)) }),
             requests: requests
-                .map(|rate| BucketLimit { rate, burst: chosen(self.burst_requests, || rate.burst_of_requests()) }),
+                .map(|rate| BucketLimit { rate, burst: nonzero_or_else(self.burst_requests, || rate.request_burst()) }),
             concurrent: (self.max_concurrent > 0).then_some(self.max_concurrent),
             input_tokens: of_provider(self.max_input_tokens_per_min),
             output_tokens: of_provider(self.max_output_tokens_per_min),
@@ -440,7 +441,7 @@ fn rate(per_sec: u64, per_min: u64) -> Option<Rate> {
     }
 }
 
-fn chosen(configured: u64, default: impl FnOnce() -> u64) -> u64 {
+fn nonzero_or_else(configured: u64, default: impl FnOnce() -> u64) -> u64 {
     if configured > 0 { configured } else { default() }
 }
 

@@ -7,14 +7,15 @@ use sqlx::postgres::PgConnectOptions;
 use std::str::FromStr;
 
 /// The libpq parameters that sqlx does not support. A writable server is always required, regardless of the URL.
-const NOT_OURS: [&str; 3] = ["target_session_attrs", "load_balance_hosts", "connect_timeout"];
+const UNSUPPORTED_PARAMS: [&str; 3] = ["target_session_attrs", "load_balance_hosts", "connect_timeout"];
 
 /// Returns the connection options for each host in a URL, or `None` if the URL is invalid.
 pub fn postgres_hosts(address: &str) -> Option<Vec<PgConnectOptions>> {
     let (scheme, rest) = address.split_once("://")?;
     let (place, behind) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let (path, query) = behind.split_once('?').unwrap_or((behind, ""));
-    let kept = query.split('&').filter(|pair| !NOT_OURS.contains(&pair.split('=').next().unwrap_or_default()));
+    let kept =
+        query.split('&').filter(|pair| !UNSUPPORTED_PARAMS.contains(&pair.split('=').next().unwrap_or_default()));
     let kept: Vec<&str> = kept.filter(|pair| !pair.is_empty()).collect();
     let query = if kept.is_empty() { String::new() } else { format!("?{}", kept.join("&")) };
     let (who, hosts) = place.rsplit_once('@').map_or((String::new(), place), |(who, hosts)| (format!("{who}@"), hosts));

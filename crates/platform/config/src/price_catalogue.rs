@@ -11,7 +11,7 @@ mod selection;
 pub use selection::{Selection, ServedModel};
 
 use crate::prices::{Price, Rate, ServiceClass};
-use decimal::scaled;
+use decimal::parse_scaled;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,18 +58,20 @@ impl<'a> Catalogue<'a> {
     ///
     /// # Errors
     /// Returns an error if the text is not a price catalog.
-    pub fn of(text: &'a str) -> Result<Self, String> {
+    pub fn parse(text: &'a str) -> Result<Self, String> {
         if text.trim().is_empty() {
-            return Err(format!("is empty; use LiteLLM's `{NAME}` file"));
+            return Err(format!("the file is empty; use LiteLLM's `{NAME}` file"));
         }
         let models: Fields<'_> = serde_json::from_str(text).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => {
-                format!("is not a price catalog; it must be a JSON object keyed by model name, like LiteLLM's `{NAME}`")
+                format!("the file is not a price catalog; it must be a JSON object keyed by model name, like LiteLLM's `{NAME}`")
             }
-            _ => format!("is not valid JSON ({error}); use LiteLLM's complete `{NAME}` file"),
+            _ => format!("the file is not valid JSON ({error}); use LiteLLM's complete `{NAME}` file"),
         })?;
         if !models.values().any(|model| model.get().contains("cost_per_token")) {
-            return Err(format!("contains no model with an `input_cost_per_token`; use LiteLLM's `{NAME}` file"));
+            return Err(format!(
+                "the file contains no model with an `input_cost_per_token`; use LiteLLM's `{NAME}` file"
+            ));
         }
         Ok(Self { image_variants: media::variants(models.keys()), models })
     }
@@ -94,10 +96,10 @@ impl<'a> Catalogue<'a> {
     /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub(crate) fn entry(&self, name: &str) -> Result<Option<Entry>, String> {
         let entry = self.own_entry(name)?;
-        let is_by_tokens = entry.as_ref().is_some_and(|entry| entry.price.goes_by_tokens());
+        let is_by_tokens = entry.as_ref().is_some_and(|entry| entry.price.has_token_price());
         // For a model that is billed by tokens, the prices by size are only estimates.
         let Some(variants) = self.image_variants.get(name).filter(|_| !is_by_tokens) else { return Ok(entry) };
-        let by_size = media::by_size(variants, &self.models).map_err(|problem| format!("`{name}`: {problem}"))?;
+        let by_size = media::price_by_size(variants, &self.models).map_err(|problem| format!("`{name}`: {problem}"))?;
         Ok(by_size.map(|price| Entry { price, unknown: BTreeSet::new() }).or(entry))
     }
 
@@ -126,16 +128,16 @@ fn read(fields: &Fields<'_>) -> Result<Option<Entry>, String> {
     for (name, value) in fields {
         match rate_field(name) {
             Some((key, part)) => rates.entry(key).or_default()[part as usize] = number(fields, name, PER_1K)?,
-            None if is_price(name) && !is_read_elsewhere(name) && !is_nothing(fields, name, value) => {
+            None if is_price(name) && !is_read_elsewhere(name) && !is_redundant(fields, name, value) => {
                 unknown.insert(name.clone());
             }
             None => {}
         }
     }
     let more = fields.get("provider_specific_entry").and_then(|more| inner(more)).unwrap_or_default();
-    tiers(fields, &mut rates)?;
+    add_tiered_rates(fields, &mut rates)?;
     if let Some(percent) = number(&more, "fast", 2)? {
-        fast(percent, &mut rates);
+        add_fast_rates(percent, &mut rates);
     }
     let Some(standard) = rates.remove(&(ServiceClass::Standard, 0)) else { return Ok(None) };
     if standard[Part::Input as usize].is_none() {
@@ -150,8 +152,8 @@ fn read(fields: &Fields<'_>) -> Result<Option<Entry>, String> {
         Rate::new(class, above, complete(parts, usual))
     });
     let price = Price {
-        region_percent: region(fields, &more)?,
-        web_search_nano_usd: search(fields)?,
+        region_percent: read_region_percent(fields, &more)?,
+        web_search_nano_usd: search_price(fields)?,
         file_search_nano_usd: number(fields, "file_search_cost_per_1k_calls", NANO - 3)?,
         code_run_nano_usd: number(fields, "code_interpreter_cost_per_session", NANO)?,
         maps_search_nano_usd: number(fields, "google_maps_grounding_cost_per_query", NANO)?,
@@ -203,7 +205,7 @@ fn rate_field(name: &str) -> Option<((ServiceClass, u64), Part)> {
 }
 
 /// Adds the rates for Claude's fast mode, which the catalog specifies as a multiplier on all prices.
-fn fast(percent: u64, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) {
+fn add_fast_rates(percent: u64, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) {
     let usual: Vec<_> = rates.iter().filter(|((class, _), _)| *class == ServiceClass::Standard).collect();
     let times = |part: u64| u64::try_from(u128::from(part) * u128::from(percent) / 100).unwrap_or(u64::MAX);
     let expensive: Vec<_> = usual
@@ -216,11 +218,11 @@ fn fast(percent: u64, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) {
 }
 
 /// Adds the rates from the `tiered_pricing` list, in which each entry covers a range of prompt lengths.
-fn tiers(fields: &Fields<'_>, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) -> Result<(), String> {
+fn add_tiered_rates(fields: &Fields<'_>, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) -> Result<(), String> {
     let tiers = fields.get("tiered_pricing").and_then(|list| serde_json::from_str::<Vec<&RawValue>>(list.get()).ok());
     for tier in tiers.unwrap_or_default().into_iter().filter_map(inner) {
         let range = tier.get("range").and_then(|range| serde_json::from_str::<Vec<&RawValue>>(range.get()).ok());
-        let Some(above) = range.and_then(|range| scaled(range.first()?.get(), 0)) else { continue };
+        let Some(above) = range.and_then(|range| parse_scaled(range.first()?.get(), 0)) else { continue };
         for name in tier.keys() {
             if let Some(((class, 0), part)) = rate_field(name) {
                 rates.entry((class, above)).or_default()[part as usize] = number(&tier, name, PER_1K)?;
@@ -231,7 +233,7 @@ fn tiers(fields: &Fields<'_>, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) 
 }
 
 /// Returns the price of a request that stays in one region, as a percentage of the regular price.
-fn region(fields: &Fields<'_>, more: &Fields<'_>) -> Result<Option<u64>, String> {
+fn read_region_percent(fields: &Fields<'_>, more: &Fields<'_>) -> Result<Option<u64>, String> {
     let own = [
         "regional_processing_uplift_multiplier_eu",
         "regional_processing_uplift_multiplier_us",
@@ -243,7 +245,7 @@ fn region(fields: &Fields<'_>, more: &Fields<'_>) -> Result<Option<u64>, String>
 }
 
 /// Returns the price of a web search. If the provider prices by context size, the medium size is preferred.
-fn search(fields: &Fields<'_>) -> Result<Option<u64>, String> {
+fn search_price(fields: &Fields<'_>) -> Result<Option<u64>, String> {
     let sizes = fields.get("search_context_cost_per_query").and_then(|sizes| inner(sizes)).unwrap_or_default();
     let names = ["search_context_size_medium", "search_context_size_high", "search_context_size_low"];
     names.into_iter().find(|name| sizes.contains_key(*name)).map_or(Ok(None), |name| number(&sizes, name, NANO))
@@ -268,12 +270,12 @@ fn is_read_elsewhere(name: &str) -> bool {
 }
 
 /// Returns whether a price field has no effect, because it is 0 or equals the regular output price.
-fn is_nothing(fields: &Fields<'_>, name: &str, value: &RawValue) -> bool {
+fn is_redundant(fields: &Fields<'_>, name: &str, value: &RawValue) -> bool {
     let is_usual = name == "output_cost_per_reasoning_token"
         && fields
             .get("output_cost_per_token")
-            .is_some_and(|usual| scaled(usual.get(), PER_1K) == scaled(value.get(), PER_1K));
-    is_usual || value.get() == "null" || scaled(value.get(), 2 * PER_1K) == Some(0)
+            .is_some_and(|usual| parse_scaled(usual.get(), PER_1K) == parse_scaled(value.get(), PER_1K));
+    is_usual || value.get() == "null" || parse_scaled(value.get(), 2 * PER_1K) == Some(0)
 }
 
 fn inner(object: &RawValue) -> Option<Fields<'_>> {
@@ -290,7 +292,7 @@ fn number(fields: &Fields<'_>, name: &str, shift: i32) -> Result<Option<u64>, St
         return Ok(None);
     };
     let bare = value.trim_matches('"').trim();
-    scaled(bare, shift).map(Some).ok_or_else(|| format!("{name}: {value} is not a valid price"))
+    parse_scaled(bare, shift).map(Some).ok_or_else(|| format!("{name}: {value} is not a valid price"))
 }
 
 #[cfg(test)]

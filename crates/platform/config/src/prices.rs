@@ -7,9 +7,9 @@ mod rate;
 #[cfg(test)]
 mod tests;
 
-pub use bill::{Charge, Terms};
+pub use bill::{BillingTerms, Charge};
 use dialects::chat::Modality;
-use dialects::endpoints::{Gives, Kind, REALTIME, Unit};
+use dialects::endpoints::{EndpointKind, OutputKind, REALTIME, Unit};
 pub use fields::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 pub use images::ImagePrice;
 pub use rate::{Rate, ServiceClass};
@@ -147,10 +147,10 @@ impl Price {
 
     /// Returns whether a price has been set, including an explicitly free price.
     pub fn is_known(&self) -> bool {
-        self.free || self.costs_something()
+        self.free || self.has_cost()
     }
 
-    fn costs_something(&self) -> bool {
+    fn has_cost(&self) -> bool {
         self.standard().is_priced()
             || self.rates.iter().any(Rate::is_priced)
             || self.images.iter().any(|image| image.nano_usd > 0)
@@ -167,14 +167,14 @@ impl Price {
     }
 
     /// Returns whether any tokens have a price.
-    pub fn goes_by_tokens(&self) -> bool {
+    pub fn has_token_price(&self) -> bool {
         self.standard().is_priced() || self.has_positive(|field| field.unit == PriceUnit::Tokens)
     }
 
     /// Returns whether `unit` has a price.
-    pub fn goes_by(&self, unit: Unit) -> bool {
+    pub fn has_unit_price(&self, unit: Unit) -> bool {
         match unit {
-            Unit::Token => self.goes_by_tokens(),
+            Unit::Token => self.has_token_price(),
             Unit::Image => self.image_nano_usd.is_some() || !self.images.is_empty(),
             Unit::Second => self.minute_nano_usd.is_some(),
             Unit::Character => self.characters_nano_usd_per_1k.is_some(),
@@ -187,13 +187,13 @@ impl Price {
     ///
     /// Token prices do not cover pages, because providers report no tokens for them. Text prices do not cover realtime
     /// audio, which costs many times more.
-    pub fn covers(&self, kind: &Kind) -> bool {
+    pub fn covers(&self, kind: &EndpointKind) -> bool {
         let has_voice = self.media_input(Modality::Audio).is_some() && self.media_output(Modality::Audio).is_some();
         match kind.unit {
-            _ if self.free || kind.gives == Gives::Lookup => true,
+            _ if self.free || kind.gives == OutputKind::Lookup => true,
             _ if *kind == REALTIME => has_voice,
-            Unit::Page => self.goes_by(Unit::Page),
-            unit => self.goes_by(unit) || self.goes_by_tokens(),
+            Unit::Page => self.has_unit_price(Unit::Page),
+            unit => self.has_unit_price(unit) || self.has_token_price(),
         }
     }
 
@@ -221,7 +221,7 @@ impl Price {
     /// Returns this price with text tokens at the audio price where that is higher, for tokens that can turn out to be
     /// either.
     #[must_use]
-    pub fn at_dearest_medium(&self) -> Self {
+    pub fn with_max_modality_price(&self) -> Self {
         Self {
             input_nano_usd_per_1k: self.input_nano_usd_per_1k.max(self.media_input(Modality::Audio).unwrap_or(0)),
             output_nano_usd_per_1k: self.output_nano_usd_per_1k.max(self.media_output(Modality::Audio).unwrap_or(0)),
@@ -241,14 +241,15 @@ impl Price {
 
     /// Validates the price. Returns the name of an invalid field and a message, or `None` if the price is valid.
     pub fn problem(&self) -> Option<(&'static str, &'static str)> {
-        if self.free && self.costs_something() {
+        if self.free && self.has_cost() {
             return Some(("free", "cannot be combined with prices; remove either `free` or the prices"));
         }
-        let is_twice = |(place, rate): (usize, &Rate)| self.rates[..place].iter().any(|other| other.is_for(rate));
+        let is_twice =
+            |(place, rate): (usize, &Rate)| self.rates[..place].iter().any(|other| other.has_same_scope(rate));
         if self.rates.iter().enumerate().any(is_twice) {
             return Some(("rates", "has two entries with the same `class` and `above_tokens`"));
         }
-        if self.rates.iter().any(|rate| rate.is_for(&Rate::default())) {
+        if self.rates.iter().any(|rate| rate.has_same_scope(&Rate::default())) {
             return Some(("rates", "must set `class` or `above_tokens` in each entry"));
         }
         ImagePrice::problem(&self.images).map(|problem| ("images", problem))
@@ -273,7 +274,7 @@ impl Price {
     /// <https://developers.openai.com/api/docs/models/gpt-6.1-sol>.
     fn rate(&self, class: ServiceClass, prompt: u64) -> (Rate, bool) {
         let step = |class| {
-            let of_class = self.rates.iter().filter(move |rate| rate.class == class && rate.reaches(prompt));
+            let of_class = self.rates.iter().filter(move |rate| rate.class == class && rate.applies_to(prompt));
             of_class.max_by_key(|rate| rate.above_tokens).copied()
         };
         let standard = step(ServiceClass::Standard).unwrap_or_else(|| self.standard());
@@ -291,7 +292,7 @@ impl Price {
 /// A source of model prices.
 pub trait Prices: std::fmt::Debug + Send + Sync {
     /// Returns the price of a model, if it has one. The lookup uses only memory and returns immediately.
-    fn of(&self, model: &str) -> Option<Price>;
+    fn get(&self, model: &str) -> Option<Price>;
 
     /// Returns whether the built-in list prices apply to models without their own price.
     fn uses_list_prices(&self) -> bool;

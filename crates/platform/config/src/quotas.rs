@@ -15,7 +15,7 @@ pub struct Quotas {
     /// The secret that signs webhook payloads.
     pub alert_secret: Secret,
     /// The payload format of alerts.
-    pub alert_form: AlertForm,
+    pub alert_form: AlertFormat,
     /// A URL that is called once a minute while the cluster is working, so that an external monitor can alert on
     /// missing calls.
     pub heartbeat_url: Secret,
@@ -24,7 +24,7 @@ pub struct Quotas {
 /// The payload format of alerts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum AlertForm {
+pub enum AlertFormat {
     /// Uses the Slack format for Slack URLs, and JSON otherwise.
     #[default]
     Auto,
@@ -40,7 +40,7 @@ impl Default for Quotas {
             time_zone: "UTC".into(),
             alert_url: Secret::default(),
             alert_secret: Secret::default(),
-            alert_form: AlertForm::Auto,
+            alert_form: AlertFormat::Auto,
             heartbeat_url: Secret::default(),
         }
     }

@@ -42,7 +42,7 @@ pub struct TlsFiles {
 impl TlsFiles {
     /// Extracts the TLS file paths from a URL. Other parameters are allowed, except for any that would disable
     /// certificate verification.
-    fn named_in(url: &Url) -> Option<Self> {
+    fn from_url(url: &Url) -> Option<Self> {
         let named = |key: &str| url.query_pairs().find(|(name, _)| name == key).map(|(_, value)| value.into_owned());
         if named("ssl_cert_reqs").is_some_and(|checked| checked != "required") {
             return None;
@@ -90,7 +90,7 @@ impl RedisServers {
             let who = *common.get_or_insert(who.unwrap_or_default());
             let path = Url::parse(&format!("redis://host{path}")).ok()?;
             if is_tls {
-                tls = Some(TlsFiles::named_in(&path)?);
+                tls = Some(TlsFiles::from_url(&path)?);
             }
             let further = path.query_pairs().filter(|(key, _)| HOST_KEYS.contains(&&**key));
             let further: Vec<String> = further.map(|(_, host)| host.into_owned()).collect();

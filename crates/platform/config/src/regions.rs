@@ -1,7 +1,7 @@
 //! Determines where a target processes requests. This can differ from the region of its endpoint, because a cloud can
 //! forward requests depending on the deployment type.
 
-use super::cloud::of_host;
+use super::cloud::parse_cloud_host;
 use super::{Auth, Target};
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,7 @@ impl Target {
     /// key.
     pub fn location(&self) -> Location {
         let host = self.host();
-        let (cloud, region) = of_host(&host).unwrap_or((self.auth, ""));
+        let (cloud, region) = parse_cloud_host(&host).unwrap_or((self.auth, ""));
         let region = if region.is_empty() { &self.region } else { region };
         let is_known = self.auth != Auth::Key || !region.is_empty();
         Location { cloud, region: region.to_owned(), deployment: self.deployment_type, is_known }
@@ -71,8 +71,8 @@ impl Target {
 
 impl Location {
     /// Returns the cloud that operates a host.
-    pub(crate) fn cloud_of(host: &str) -> Option<Auth> {
-        of_host(host).map(|(cloud, _)| cloud)
+    pub(crate) fn cloud_for_host(host: &str) -> Option<Auth> {
+        parse_cloud_host(host).map(|(cloud, _)| cloud)
     }
 
     /// Returns the region of the target's endpoint.
@@ -82,10 +82,10 @@ impl Location {
 
     /// Returns the regions and areas in which a request for this upstream model name stays, smallest first. Returns
     /// nothing if the request can go anywhere or the location is unknown.
-    pub fn computes_in(&self, model: &str) -> impl Iterator<Item = &str> {
+    pub fn processing_regions(&self, model: &str) -> impl Iterator<Item = &str> {
         let region = self.region.as_str();
-        let area = area_of(&self.region);
-        let within = match self.reach(model) {
+        let area = area_for_region(&self.region);
+        let within = match self.routing_scope(model) {
             _ if ["", "global"].contains(&region) => [None, None],
             DeploymentType::Auto | DeploymentType::Global => [None, None],
             // Azure has only these two data zones. A resource elsewhere in Europe belongs to the EU data zone.
@@ -100,8 +100,9 @@ impl Location {
 
     /// Returns whether a cloud keeps requests for this model within a geographic area, for which it may charge more.
     pub fn is_regional(&self, model: &str) -> bool {
-        let is_kept = matches!(self.reach(model), DeploymentType::DataZone | DeploymentType::Regional);
-        let has_profile = self.cloud == Auth::Aws && profile_of(model).is_some_and(|profile| profile != "global");
+        let is_kept = matches!(self.routing_scope(model), DeploymentType::DataZone | DeploymentType::Regional);
+        let has_profile =
+            self.cloud == Auth::Aws && inference_profile(model).is_some_and(|profile| profile != "global");
         self.cloud != Auth::Key && self.region != "global" && (is_kept || has_profile)
     }
 
@@ -110,7 +111,7 @@ impl Location {
         self.is_known
     }
 
-    pub(super) fn is_of_azure(&self) -> bool {
+    pub(super) fn is_azure(&self) -> bool {
         self.cloud == Auth::Azure
     }
 
@@ -121,7 +122,7 @@ impl Location {
             Auth::Key => Vec::new(),
             Auth::Google => vec![format!("vertex_ai/{model}")],
             Auth::Azure => {
-                let zone = self.computes_in(model).last().unwrap_or("global");
+                let zone = self.processing_regions(model).last().unwrap_or("global");
                 vec![format!("azure/{zone}/{model}"), format!("azure/{model}"), format!("azure_ai/{model}")]
             }
             Auth::Aws => {
@@ -131,11 +132,11 @@ impl Location {
         }
     }
 
-    fn reach(&self, model: &str) -> DeploymentType {
-        match (self.cloud, profile_of(model)) {
+    fn routing_scope(&self, model: &str) -> DeploymentType {
+        match (self.cloud, inference_profile(model)) {
             (Auth::Key | Auth::Google, _) => DeploymentType::Regional,
             // The endpoint's region can also process requests, so an `eu.` profile in London is not confined to the EU.
-            (Auth::Aws, Some(profile)) if area_of(&self.region) == profile.split('-').next() => {
+            (Auth::Aws, Some(profile)) if area_for_region(&self.region) == profile.split('-').next() => {
                 DeploymentType::DataZone
             }
             (Auth::Aws, Some(_)) => DeploymentType::Global,
@@ -148,12 +149,12 @@ impl Location {
 }
 
 /// Returns the area that contains a region. The name of an area maps to itself.
-fn area_of(region: &str) -> Option<&'static str> {
+fn area_for_region(region: &str) -> Option<&'static str> {
     let is = |known: &str| known == region || known.ends_with('-') && region.starts_with(known);
     AREAS.iter().find(|(area, regions)| *area == region || regions.split_whitespace().any(is)).map(|(area, _)| *area)
 }
 
-fn profile_of(model: &str) -> Option<&str> {
+fn inference_profile(model: &str) -> Option<&str> {
     let name = model.rsplit('/').next().unwrap_or(model);
     name.split_once('.').map(|(first, _)| first).filter(|first| PROFILES.contains(first))
 }
@@ -207,7 +208,11 @@ mod tests {
             (Auth::Aws, "eu-west-1", DataZone, of_system, ""),
         ] {
             let location = Location { cloud, region: region.to_owned(), deployment, is_known: true };
-            assert_eq!(location.computes_in(model).collect::<Vec<_>>().join(" "), expected, "{location:?} {model}");
+            assert_eq!(
+                location.processing_regions(model).collect::<Vec<_>>().join(" "),
+                expected,
+                "{location:?} {model}"
+            );
         }
     }
 
@@ -219,7 +224,7 @@ mod tests {
             ("https://aiplatform.googleapis.com/v1", "m"),
         ] {
             let target = Target { base_url: base_url.into(), region: "eu".into(), ..Target::default() };
-            assert_eq!(target.location().computes_in(model).count(), 0, "{base_url}");
+            assert_eq!(target.location().processing_regions(model).count(), 0, "{base_url}");
         }
     }
 }

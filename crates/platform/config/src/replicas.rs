@@ -1,7 +1,7 @@
 //! The discovery and capacity settings for the replicas of a self-hosted model.
 
 use super::{Auth, Dialect, Pool};
-use ledger::entry::ReplicaTerms;
+use ledger::entry::ReplicaSettings;
 use ledger::state::REPLICAS_MAX;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct Replicas {
     /// The method for discovering replicas.
-    pub find: FindReplicas,
+    pub find: ReplicaDiscovery,
     /// The static list of replicas, as `HOST:PORT`.
     pub addresses: Vec<String>,
     /// The command that prints the addresses of the replicas.
@@ -42,7 +42,7 @@ pub struct Replicas {
 impl Default for Replicas {
     fn default() -> Self {
         Self {
-            find: FindReplicas::Off,
+            find: ReplicaDiscovery::Off,
             addresses: Vec::new(),
             command: String::new(),
             service: String::new(),
@@ -62,7 +62,7 @@ impl Default for Replicas {
 /// The method for discovering replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FindReplicas {
+pub enum ReplicaDiscovery {
     /// The model has no replicas.
     #[default]
     Off,
@@ -78,8 +78,8 @@ pub enum FindReplicas {
 
 impl Replicas {
     /// Returns the settings that the ledger needs.
-    pub fn terms(&self) -> ReplicaTerms {
-        ReplicaTerms {
+    pub fn terms(&self) -> ReplicaSettings {
+        ReplicaSettings {
             kv_percent: self.kv_percent,
             prompt_tokens_per_sec: self.prompt_tokens_per_sec,
             wait_aim_us: self.wait_aim_ms.saturating_mul(1_000),
@@ -95,7 +95,7 @@ impl Replicas {
 
     /// Returns the first setting that makes the node run a command or read a file and that differs from the
     /// configuration file. Such settings must not be changed through the API.
-    pub(super) fn beyond(&self, in_file: &Self) -> Option<&'static str> {
+    pub(super) fn changed_protected_field(&self, in_file: &Self) -> Option<&'static str> {
         [
             ("command", &self.command, &in_file.command),
             ("kubernetes_url", &self.kubernetes_url, &in_file.kubernetes_url),
@@ -128,17 +128,17 @@ pub(super) fn check(pool: &Pool, problem: &mut impl FnMut(&str, String)) {
     let replicas = &pool.replicas;
     let mut problem = |key: &str, message: &str| problem(&format!("replicas.{key}"), message.to_owned());
     match replicas.find {
-        FindReplicas::Off if *replicas == Replicas::default() => return,
-        FindReplicas::Off => {
+        ReplicaDiscovery::Off if *replicas == Replicas::default() => return,
+        ReplicaDiscovery::Off => {
             problem("find", "must specify how replicas are discovered: list, dns, kubernetes or command")
         }
-        FindReplicas::List if replicas.addresses.is_empty() => {
+        ReplicaDiscovery::List if replicas.addresses.is_empty() => {
             problem("addresses", "must list the replicas as HOST:PORT")
         }
-        FindReplicas::Command if replicas.command.trim().is_empty() => {
+        ReplicaDiscovery::Command if replicas.command.trim().is_empty() => {
             problem("command", "must be a command that prints each replica as HOST:PORT");
         }
-        FindReplicas::Kubernetes if replicas.service().is_none() => {
+        ReplicaDiscovery::Kubernetes if replicas.service().is_none() => {
             problem("service", "must be a Kubernetes Service in the format NAMESPACE/NAME")
         }
         _ => {}
@@ -198,10 +198,10 @@ mod tests {
     fn missing_discovery_settings_are_reported() {
         for (replicas, key) in [
             (Replicas { slots: 4, ..Replicas::default() }, "replicas.find"),
-            (Replicas { find: FindReplicas::List, ..Replicas::default() }, "replicas.addresses"),
-            (Replicas { find: FindReplicas::Command, ..Replicas::default() }, "replicas.command"),
+            (Replicas { find: ReplicaDiscovery::List, ..Replicas::default() }, "replicas.addresses"),
+            (Replicas { find: ReplicaDiscovery::Command, ..Replicas::default() }, "replicas.command"),
             (
-                Replicas { find: FindReplicas::Kubernetes, service: "a/../b".into(), ..Replicas::default() },
+                Replicas { find: ReplicaDiscovery::Kubernetes, service: "a/../b".into(), ..Replicas::default() },
                 "replicas.service",
             ),
         ] {

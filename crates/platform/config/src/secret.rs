@@ -71,14 +71,14 @@ impl Secret {
     }
 
     /// Returns whether a value refers to an environment variable, a file or a command on this machine.
-    pub fn is_of_machine(text: &str) -> bool {
+    pub fn is_local_source(text: &str) -> bool {
         ["env:", "file:", COMMAND].iter().any(|source| text.starts_with(source))
     }
 
     /// Allows the command in this value to run, if the value has one. Call this only for the node's own configuration,
     /// never for values received over HTTP.
-    pub fn name_command(text: &str) {
-        text.strip_prefix(COMMAND).into_iter().for_each(secret_command::name);
+    pub fn allow_command(text: &str) {
+        text.strip_prefix(COMMAND).into_iter().for_each(secret_command::allow);
     }
 
     /// Returns the secret without blocking. Concurrent callers share one read of a file or run of a command, and its
@@ -102,7 +102,7 @@ impl Secret {
     pub fn reveal(&self) -> Result<String, SecretError> {
         // A literal key can start with `$`, but never with one of these prefixes.
         let is_foreign = self.0.starts_with("os.environ/") || self.0.starts_with("${");
-        if let Some(right) = self.likely_meant().filter(|_| is_foreign) {
+        if let Some(right) = self.suggested_reference().filter(|_| is_foreign) {
             return Err(SecretError::Foreign(right));
         }
         if let Some(name) = self.0.strip_prefix("env:") {
@@ -126,12 +126,12 @@ impl Secret {
             };
         }
         if let Some(command) = self.0.strip_prefix(COMMAND) {
-            let printed = blocking::in_place(|| secret_command::printed(command))
+            let printed = blocking::in_place(|| secret_command::cached_output(command))
                 .map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
             let printed = printed.and_then(|secret| {
                 if secret.is_empty() { Err("the command printed nothing".into()) } else { Ok(secret) }
             });
-            return printed.map_err(|cause| SecretError::Command { program: self.shown().to_owned(), cause });
+            return printed.map_err(|cause| SecretError::Command { program: self.display_source().to_owned(), cause });
         }
         Ok(self.0.clone())
     }
@@ -141,19 +141,19 @@ impl Secret {
     /// # Errors
     /// Returns the same errors as [`Secret::reveal`].
     pub fn reveal_address(&self) -> Result<String, SecretError> {
-        self.reveal().map(|address| address::with_password(&address))
+        self.reveal().map(|address| address::encode_password(&address))
     }
 
     /// Returns the `env:NAME` equivalent of a variable reference in the syntax of other gateways or shells:
     /// `os.environ/NAME`, `${NAME}` or `$NAME`.
-    pub(super) fn likely_meant(&self) -> Option<String> {
+    pub(super) fn suggested_reference(&self) -> Option<String> {
         let braced = self.0.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
         let name = self.0.strip_prefix("os.environ/").or(braced).or_else(|| self.0.strip_prefix('$'))?;
         let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         is_name.then(|| format!("env:{name}"))
     }
 
-    fn shown(&self) -> &str {
+    fn display_source(&self) -> &str {
         match self.0.as_str() {
             "" => "",
             source if source.starts_with("env:") || source.starts_with("file:") => source,
@@ -165,19 +165,19 @@ impl Secret {
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Secret({})", self.shown())
+        write!(f, "Secret({})", self.display_source())
     }
 }
 
 impl fmt::Display for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.shown())
+        f.write_str(self.display_source())
     }
 }
 
 impl Serialize for Secret {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.shown())
+        serializer.serialize_str(self.display_source())
     }
 }
 
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_command_secret_is_its_output_and_its_arguments_are_hidden() {
         for command in ["command:printf '%s\\n' sk-hunter2", "command:true sk-hunter2", "command:false sk-hunter2"] {
-            Secret::name_command(command);
+            Secret::allow_command(command);
         }
         let secret = Secret::new("command:printf '%s\\n' sk-hunter2");
         assert_eq!((secret.reveal().unwrap().as_str(), secret.to_string().as_str()), ("sk-hunter2", "command:printf"));
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn variable_references_in_other_products_syntax_are_recognized() {
         let meant = ["os.environ/OPENAI_API_KEY", "${OPENAI_API_KEY}", "$OPENAI_API_KEY", "sk-$1", "env:A", "$"]
-            .map(|text| Secret::new(text).likely_meant());
+            .map(|text| Secret::new(text).suggested_reference());
         assert_eq!(meant.iter().flatten().count(), 3);
         assert_eq!(meant[0].as_deref(), Some("env:OPENAI_API_KEY"));
         assert_eq!(

@@ -18,22 +18,22 @@ const OUTPUT_TTL: Duration = Duration::from_secs(10);
 const FAILURE_TTL: Duration = Duration::from_secs(2);
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The latest result of a command and the time at which it expires. The lock is held while the command runs.
 type Slot = Mutex<Option<(Duration, Result<String, String>)>>;
 
 /// Commands that the configuration names. Each has its own lock, so that a slow one does not delay the others.
-static NAMED: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
+static ALLOWED_COMMANDS: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
 
 /// Adds a command to the set of commands that are allowed to run.
-pub(super) fn name(command: &str) {
-    NAMED.lock().entry(command.to_owned()).or_default();
+pub(super) fn allow(command: &str) {
+    ALLOWED_COMMANDS.lock().entry(command.to_owned()).or_default();
 }
 
 /// Returns the standard output of a command, blocking while it runs. Its standard error goes to the node's log.
-pub(super) fn printed(command: &str) -> Result<String, String> {
-    let slot = NAMED.lock().get(command).cloned();
+pub(super) fn cached_output(command: &str) -> Result<String, String> {
+    let slot = ALLOWED_COMMANDS.lock().get(command).cloned();
     let slot = slot.ok_or("the command is not listed in this node's configuration")?;
     let mut latest = slot.lock();
     if let Some((_, result)) = latest.as_ref().filter(|(expires, _)| boot() < *expires) {
@@ -66,7 +66,7 @@ fn run(command: &str) -> Result<String, String> {
             let _ = child.wait();
             return Err(timed_out());
         }
-        thread::sleep(POLL_EVERY);
+        thread::sleep(POLL_INTERVAL);
     };
     if !status.success() {
         return Err(format!("the command failed with {status}"));
@@ -85,14 +85,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("runs");
         let command = format!("echo x >> '{}'; echo key-of-vault", file.display());
-        assert_eq!(printed(&command).unwrap_err(), "the command is not listed in this node's configuration");
+        assert_eq!(cached_output(&command).unwrap_err(), "the command is not listed in this node's configuration");
         assert!(!file.exists(), "nothing is run that nobody named");
-        name(&command);
-        name("exit 3");
+        allow(&command);
+        allow("exit 3");
         for _ in 0..3 {
-            assert_eq!(printed(&command).unwrap(), "key-of-vault\n");
+            assert_eq!(cached_output(&command).unwrap(), "key-of-vault\n");
         }
         assert_eq!(std::fs::read_to_string(file).unwrap(), "x\n");
-        assert_eq!(printed("exit 3").unwrap_err(), "the command failed with exit status: 3");
+        assert_eq!(cached_output("exit 3").unwrap_err(), "the command failed with exit status: 3");
     }
 }

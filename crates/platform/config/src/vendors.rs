@@ -1,19 +1,19 @@
 //! Infers a model's provider from its name, so that the configuration file needs neither a URL nor a key for the model.
 
-use super::{Auth, Dialect, Local, Pool, Secret};
+use super::{Auth, Dialect, LocalProvider, Pool, Secret};
 use dialects::Family;
 
-impl Local {
+impl LocalProvider {
     /// Sets the provider's URL on each pool without a URL, if the pool's name or API format identifies the provider.
     ///
     /// The key is taken from the environment variable that the provider's SDK would use. `says_dialect` returns whether
     /// a pool's API format was set explicitly.
-    pub fn find_vendors(&mut self, says_dialect: impl Fn(&str) -> bool, has_variable: impl Fn(&str) -> bool) {
+    pub fn infer_vendors(&mut self, says_dialect: impl Fn(&str) -> bool, has_variable: impl Fn(&str) -> bool) {
         for (label, pool) in &mut self.pools {
-            let Some(family) = vendor_of(label, pool, says_dialect(label)) else { continue };
+            let Some(family) = infer_vendor(label, pool, says_dialect(label)) else { continue };
             let vendor = family.vendor();
             let (host, version) = family.vendor().host;
-            pool.dialect = Dialect::of(family);
+            pool.dialect = Dialect::from_family(family);
             pool.base_url = format!("https://{host}{version}");
             if pool.api_key.is_empty() && has_variable(vendor.key_variable) {
                 pool.api_key = Secret::new(format!("env:{}", vendor.key_variable));
@@ -22,11 +22,11 @@ impl Local {
     }
 }
 
-fn vendor_of(label: &str, pool: &Pool, says_dialect: bool) -> Option<Family> {
+fn infer_vendor(label: &str, pool: &Pool, says_dialect: bool) -> Option<Family> {
     if !pool.base_url.is_empty() || !pool.targets.is_empty() || pool.auth != Auth::Key {
         return None;
     }
-    let by_name = Family::of_model(if pool.upstream_model.is_empty() { label } else { &pool.upstream_model });
+    let by_name = Family::from_model(if pool.upstream_model.is_empty() { label } else { &pool.upstream_model });
     match pool.dialect {
         Dialect::Loopback | Dialect::Marketplace => None,
         // Many providers use OpenAI's format, so only an OpenAI model name identifies the provider.
@@ -57,9 +57,9 @@ mod tests {
             ("gpt-*", Dialect::Openai, false, ""),
             ("gpt-4.1", Dialect::Loopback, true, ""),
         ] {
-            let mut local = Local::default();
+            let mut local = LocalProvider::default();
             local.pools.insert(label.to_owned(), Pool { dialect, ..Pool::default() });
-            local.find_vendors(|_| is_said, |name| name == "OPENAI_API_KEY");
+            local.infer_vendors(|_| is_said, |name| name == "OPENAI_API_KEY");
             let pool = &local.pools[label];
             assert_eq!(pool.base_url, expected, "{label}");
             assert_eq!(!pool.api_key.is_empty(), expected == openai, "{label}");

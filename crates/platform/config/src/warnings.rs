@@ -1,7 +1,7 @@
 //! Finds settings that are valid but probably unintended. A node can run with them, but does not behave as its operator
 //! expects.
 
-use super::check::{quoted, serves};
+use super::check::{quote, serves};
 use super::{Config, DeploymentType, Problem, Target};
 use crate::{nearest, redact};
 
@@ -16,7 +16,7 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     for (label, pool) in pools {
         let has_targets = !pool.targets.is_empty();
         for (at, target) in (1..).zip(pool.targets(label)) {
-            let table = format!("provider.local.{}", quoted(label));
+            let table = format!("provider.local.{}", quote(label));
             if let Some(variable) = lacks_key(&target) {
                 let table = if has_targets { format!("{table}.targets[{at}]") } else { table.clone() };
                 let base = redact::url(&target.base_url);
@@ -25,7 +25,7 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
                 );
                 found.push(Problem::new(format!("{table}.api_key"), message));
             }
-            if target.location().is_of_azure()
+            if target.location().is_azure()
                 && !target.region.is_empty()
                 && target.deployment_type == DeploymentType::Auto
             {
@@ -55,11 +55,11 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
         config.prices.keys().filter(|model| !serves(config, model) && !upstream.contains(model) && !is_of_target(model))
     {
         let message = format!("sets a price for a model that is not configured{}", hint(model));
-        found.push(Problem::new(format!("prices.{}", quoted(model)), message));
+        found.push(Problem::new(format!("prices.{}", quote(model)), message));
     }
     for (alias, model) in config.aliases.iter().filter(|(_, model)| !serves(config, model)) {
         let message = format!("refers to model \"{model}\", which is not configured{}", hint(model));
-        found.push(Problem::new(format!("aliases.{}", quoted(alias)), message));
+        found.push(Problem::new(format!("aliases.{}", quote(alias)), message));
     }
     found
 }

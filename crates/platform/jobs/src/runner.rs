@@ -17,13 +17,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// The pause before a job that panicked is restarted.
-const RESTART: Backoff = Backoff { first: Duration::from_millis(250), max: Duration::from_secs(30) };
+const RESTART_BACKOFF: Backoff = Backoff { first: Duration::from_millis(250), max: Duration::from_secs(30) };
 
 /// A loop that ran for this long before it panicked restarts with the shortest pause again.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// The longest time between two checks of whether a postponed job may run.
-const RECHECK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time that a scheduled run gets to complete at shutdown before it is canceled.
 const STOP_GRACE: Duration = Duration::from_millis(500);
@@ -56,17 +56,17 @@ trait Work: Send {
     fn start<'a>(&'a mut self, reporter: &'a Reporter) -> BoxFuture<'a, Outcome>;
 }
 
-struct Scheduled<S, F>(S, F);
+struct ScheduledWork<S, F>(S, F);
 
-impl<S: Send, F: Send + for<'a> FnMut(&'a mut S) -> BoxFuture<'a, Outcome>> Work for Scheduled<S, F> {
+impl<S: Send, F: Send + for<'a> FnMut(&'a mut S) -> BoxFuture<'a, Outcome>> Work for ScheduledWork<S, F> {
     fn start<'a>(&'a mut self, _: &'a Reporter) -> BoxFuture<'a, Outcome> {
         (self.1)(&mut self.0)
     }
 }
 
-struct Supervised<S, F>(S, F);
+struct SupervisedWork<S, F>(S, F);
 
-impl<S: Send, F: Send + for<'a> FnMut(&'a mut S, &'a Reporter) -> BoxFuture<'a, ()>> Work for Supervised<S, F> {
+impl<S: Send, F: Send + for<'a> FnMut(&'a mut S, &'a Reporter) -> BoxFuture<'a, ()>> Work for SupervisedWork<S, F> {
     fn start<'a>(&'a mut self, reporter: &'a Reporter) -> BoxFuture<'a, Outcome> {
         Box::pin((self.1)(&mut self.0, reporter).map(Ok))
     }
@@ -90,7 +90,7 @@ impl Jobs {
         S: Send + 'static,
         F: for<'a> FnMut(&'a mut S) -> BoxFuture<'a, Outcome> + Send + 'static,
     {
-        self.start(job, Some(schedule), Box::new(Scheduled(state, run)))
+        self.start(job, Some(schedule), Box::new(ScheduledWork(state, run)))
     }
 
     /// Runs a loop until it returns or the node stops, and restarts it after a panic. Dropping the handle leaves the
@@ -102,7 +102,7 @@ impl Jobs {
         S: Send + 'static,
         F: for<'a> FnMut(&'a mut S, &'a Reporter) -> BoxFuture<'a, ()> + Send + 'static,
     {
-        self.start(job, None, Box::new(Supervised(state, run)))
+        self.start(job, None, Box::new(SupervisedWork(state, run)))
     }
 
     /// Runs a task that must not be restarted. Its panic completes [`Jobs::fatal`], and [`Jobs::stop`] does not cancel
@@ -141,7 +141,7 @@ impl Jobs {
         let task = Task { work, reporter: self.reporter(job), stop };
         tokio::spawn(async move {
             match schedule {
-                Some(schedule) => task.follow(schedule).await,
+                Some(schedule) => task.run_on_schedule(schedule).await,
                 None => task.supervise().await,
             }
             drop(tracked);
@@ -177,13 +177,13 @@ enum RunEnd {
 }
 
 impl Task {
-    async fn follow(mut self, schedule: Schedule) {
+    async fn run_on_schedule(mut self, schedule: Schedule) {
         let stop = self.stop.clone();
         let mut pause = schedule.first;
         let mut failures = 0_u32;
         while stop.run_until_cancelled(sleep(pause)).await.is_some() {
             if !self.reporter.may_run() {
-                pause = schedule.interval.unwrap_or(schedule.retry.first).min(RECHECK);
+                pause = schedule.interval.unwrap_or(schedule.retry.first).min(RECHECK_INTERVAL);
                 continue;
             }
             let overdue = async {
@@ -199,7 +199,7 @@ impl Task {
                 (RunEnd::Succeeded, Some(interval)) => interval,
                 (RunEnd::Succeeded, None) => return,
                 (RunEnd::Failed, _) => schedule.retry.after(failures),
-                (RunEnd::Panicked, _) => schedule.retry.after(failures).max(RESTART.after(failures)),
+                (RunEnd::Panicked, _) => schedule.retry.after(failures).max(RESTART_BACKOFF.after(failures)),
             };
         }
         if schedule.has_final_run
@@ -229,7 +229,7 @@ impl Task {
                 }
                 let was_stable = clock::boot().saturating_sub(began) >= STABLE_AFTER;
                 panics = if was_stable { 1 } else { panics.saturating_add(1) };
-                sleep(RESTART.after(panics)).await;
+                sleep(RESTART_BACKOFF.after(panics)).await;
             }
         };
         stop.run_until_cancelled(restarting).await;

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The shortest time between two log messages about the same failure streak.
-const LOG_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A streak is persistent after this many failures, if it has also lasted for [`PERSISTENT_AFTER`].
 const PERSISTENT_FAILURES: u64 = 3;
@@ -179,7 +179,7 @@ impl Reporter {
             let streak = instance.streak.get_or_insert(first);
             streak.failures += 1;
             streak.error = text;
-            let is_due = streak.failures == 1 || now.saturating_sub(streak.logged) >= LOG_EVERY;
+            let is_due = streak.failures == 1 || now.saturating_sub(streak.logged) >= LOG_INTERVAL;
             if is_due {
                 streak.logged = now;
             }

@@ -15,7 +15,7 @@ pub(crate) struct SupplierAddresses(pub(crate) Arc<[IpNet]>);
 /// The error for a supplier that has no allowed address.
 #[derive(Debug, thiserror::Error)]
 #[error("the supplier is on a private network that is not listed in `provider.marketplace.allowed_networks`")]
-struct Private;
+struct PrivateAddressError;
 
 impl Resolve for SupplierAddresses {
     fn resolve(&self, name: Name) -> Resolving {
@@ -34,7 +34,7 @@ impl Resolve for SupplierAddresses {
 pub async fn resolve_supplier(host: &str, port: u16, networks: &[IpNet]) -> std::io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await?;
     let allowed: Vec<SocketAddr> = found.filter(|address| may_call(address.ip(), networks)).collect();
-    if allowed.is_empty() { Err(std::io::Error::other(Private)) } else { Ok(allowed) }
+    if allowed.is_empty() { Err(std::io::Error::other(PrivateAddressError)) } else { Ok(allowed) }
 }
 
 /// Returns whether a supplier may be called at `address`, given the allowed private `networks`.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// An HTTP client that calls suppliers only at allowed addresses.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl SupplierClient {
 
     /// Returns the HTTP client for `url`, or `None` if the host is an IP address that is not allowed. Host names are
     /// resolved and checked for each connection.
-    fn to(&self, url: &Url) -> Option<&reqwest::Client> {
+    fn client_for(&self, url: &Url) -> Option<&reqwest::Client> {
         let host = url.host_str()?.trim_start_matches('[').trim_end_matches(']');
         let may_call = host.parse().map_or(true, |address| may_call(address, &self.networks));
         may_call.then_some(&self.http)
@@ -64,9 +64,9 @@ impl SupplierClient {
         within: Duration,
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
-        let http = self.to(&url).ok_or("the supplier's address is not allowed")?;
+        let http = self.client_for(&url).ok_or("the supplier's address is not allowed")?;
         let request = http.post(url).headers(headers).header(http::header::CONTENT_TYPE, "application/json");
-        Self::answer(request.body(body).timeout(within)).await
+        Self::send_request(request.body(body).timeout(within)).await
     }
 
     /// Sends a GET request, and returns the status and body of the response.
@@ -76,18 +76,18 @@ impl SupplierClient {
     /// large.
     pub async fn get(&self, url: &str, headers: HeaderMap, within: Duration) -> Result<(StatusCode, Vec<u8>), String> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
-        let http = self.to(&url).ok_or("the supplier's address is not allowed")?;
-        Self::answer(http.get(url).headers(headers).timeout(within)).await
+        let http = self.client_for(&url).ok_or("the supplier's address is not allowed")?;
+        Self::send_request(http.get(url).headers(headers).timeout(within)).await
     }
 
-    async fn answer(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
+    async fn send_request(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
         let cause = |error: reqwest::Error| root_cause(&error.without_url());
         let mut answer = request.send().await.map_err(cause)?;
         let status = answer.status();
         let mut read = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(cause)? {
             read.extend_from_slice(&piece);
-            if read.len() > ANSWER_BYTES_MAX {
+            if read.len() > RESPONSE_BYTES_MAX {
                 return Err("the response is too large".to_owned());
             }
         }

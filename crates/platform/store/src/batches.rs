@@ -10,13 +10,15 @@ mod lines;
 #[cfg(test)]
 mod tests;
 
-pub use batch::{Batch, Costs, Dialect, Ending, Forecast, Problem, Progress, SAMPLE_LINES, Terms, Totals, Worker};
+pub use batch::{
+    Batch, BatchParams, Costs, Dialect, EndReason, Forecast, Problem, Progress, SAMPLE_LINES, Totals, Worker,
+};
 pub use files::File;
-pub use history::HourOfUse;
-pub use lines::{Line, LineResult, NewLine, Report, StoredResult, Turn, Written};
+pub use history::HourlyUsage;
+pub use lines::{Line, LineResult, NewLine, Report, StoredOutcome, StoredResult, WorkAssignment};
 
-use crate::db::sql::{Query, Row, sql, sql_of, unreadable};
-use crate::db::{Change, Database};
+use crate::db::sql::{Query, Row, decode_error, dynamic_sql, sql};
+use crate::db::{Database, DbTransaction};
 use crate::identity::Identity;
 use futures_util::future::BoxFuture;
 use gateway_config::encryption;
@@ -27,7 +29,7 @@ use tokio::sync::Semaphore;
 pub type Id = [u8; 16];
 
 /// A future that resolves to the result of a database operation.
-pub type Asked<'a, T> = BoxFuture<'a, Result<T, sqlx::Error>>;
+pub type DbFuture<'a, T> = BoxFuture<'a, Result<T, sqlx::Error>>;
 
 const COLUMNS: &str = "id, owner, key_id, dialect, session_id, model, input_file, created_at, terms, progress";
 
@@ -47,10 +49,10 @@ pub struct Page {
 
 impl Page {
     /// Completes `query` with the pagination clauses. `$1` is bound to the start of the page and `$2` to its length.
-    fn of(self, query: &str) -> Query {
+    fn paginate(self, query: &str) -> Query {
         let (beyond, order, first) = if self.is_ascending { (">", "ASC", [0; 16]) } else { ("<", "DESC", [255; 16]) };
         let text = format!("{query} id {beyond} $1 ORDER BY id {order} LIMIT $2");
-        sql_of(text).bind(self.after.unwrap_or(first)).bind(self.most)
+        dynamic_sql(text).bind(self.after.unwrap_or(first)).bind(self.most)
     }
 }
 
@@ -68,35 +70,40 @@ impl BatchStore {
         Self { identity, connections: Arc::new(Semaphore::new(CONNECTIONS)) }
     }
 
-    fn ask<'a, T: Send + 'a, A: Future<Output = Result<T, sqlx::Error>> + Send + 'a>(
+    fn with_database<'a, T: Send + 'a, A: Future<Output = Result<T, sqlx::Error>> + Send + 'a>(
         &'a self,
         question: impl FnOnce(&'a Database) -> A + Send + 'a,
-    ) -> Asked<'a, T> {
+    ) -> DbFuture<'a, T> {
         Box::pin(async move {
             let _connection = self.connections.acquire().await;
-            let work: Asked<'a, T> = Box::pin(question(self.identity.database()));
+            let work: DbFuture<'a, T> = Box::pin(question(self.identity.database()));
             self.identity.while_up(work).await
         })
     }
 
-    fn all<'a, T: Send + 'a>(&'a self, query: Query, read: fn(&Row) -> Result<T, sqlx::Error>) -> Asked<'a, Vec<T>> {
-        self.ask(move |database| async move { database.all(query).await?.iter().map(read).collect() })
+    fn fetch_all<'a, T: Send + 'a>(
+        &'a self,
+        query: Query,
+        read: fn(&Row) -> Result<T, sqlx::Error>,
+    ) -> DbFuture<'a, Vec<T>> {
+        self.with_database(move |database| async move { database.fetch_all(query).await?.iter().map(read).collect() })
     }
 
-    fn run(&self, query: Query) -> Asked<'_, u64> {
-        self.ask(|database| database.run(query))
+    fn run(&self, query: Query) -> DbFuture<'_, u64> {
+        self.with_database(|database| database.run(query))
     }
 
     /// Atomically stores a new batch with all its lines. A batch that has already ended is retained until `kept_until`.
-    pub fn create<'a>(&'a self, batch: &'a Batch, lines: &'a [NewLine], kept_until: Option<u64>) -> Asked<'a, ()> {
-        self.ask(move |database| async move {
-            let terms = encryption::sealed(&hex::encode(batch.id), text(&batch.terms).as_bytes());
+    pub fn create<'a>(&'a self, batch: &'a Batch, lines: &'a [NewLine], kept_until: Option<u64>) -> DbFuture<'a, ()> {
+        self.with_database(move |database| async move {
+            let terms = encryption::encrypt(&hex::encode(batch.id), to_json(&batch.terms).as_bytes());
             let text = format!(
                 "INSERT INTO batches ({COLUMNS}, kept_until) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
             );
-            let insert = sql_of(text).bind(batch.id).bind(batch.owner).bind(batch.key_id).bind(batch.dialect.name());
+            let insert =
+                dynamic_sql(text).bind(batch.id).bind(batch.owner).bind(batch.key_id).bind(batch.dialect.name());
             let insert = insert.bind(batch.session).bind(batch.model.as_str()).bind(batch.input_file);
-            let insert = insert.bind(batch.created_at).bind(&terms[..]).bind(self::text(&batch.progress).as_str());
+            let insert = insert.bind(batch.created_at).bind(&terms[..]).bind(self::to_json(&batch.progress).as_str());
             let mut change = database.begin().await?;
             change.run(insert.bind(kept_until)).await?;
             lines::insert(&mut change, batch.id, lines).await?;
@@ -105,57 +112,63 @@ impl BatchStore {
     }
 
     /// Returns the batch with this ID, unless its retention period has passed.
-    pub fn batch(&self, id: Id, now: u64) -> Asked<'_, Option<Batch>> {
+    pub fn batch(&self, id: Id, now: u64) -> DbFuture<'_, Option<Batch>> {
         let text = format!("SELECT {COLUMNS} FROM batches WHERE id = $1 AND coalesce(kept_until, $2) >= $2");
-        Box::pin(async move { Ok(self.all(sql_of(text).bind(id).bind(now), read).await?.pop()) })
+        Box::pin(async move { Ok(self.fetch_all(dynamic_sql(text).bind(id).bind(now), read).await?.pop()) })
     }
 
     /// Returns a page of batches, optionally filtered by owner and API format.
-    pub fn batches(&self, of: Option<(Id, Dialect)>, page: Page, now: u64) -> Asked<'_, Vec<Batch>> {
+    pub fn batches(&self, of: Option<(Id, Dialect)>, page: Page, now: u64) -> DbFuture<'_, Vec<Batch>> {
         let kept = format!("SELECT {COLUMNS} FROM batches WHERE coalesce(kept_until, $3) >= $3 AND");
         let query = match of {
-            Some((owner, dialect)) => {
-                page.of(&format!("{kept} owner = $4 AND dialect = $5 AND")).bind(now).bind(owner).bind(dialect.name())
-            }
-            None => page.of(&kept).bind(now),
+            Some((owner, dialect)) => page
+                .paginate(&format!("{kept} owner = $4 AND dialect = $5 AND"))
+                .bind(now)
+                .bind(owner)
+                .bind(dialect.name()),
+            None => page.paginate(&kept).bind(now),
         };
-        self.all(query, read)
+        self.fetch_all(query, read)
     }
 
     /// Returns the number of a key's batches that have not ended.
-    pub fn count_open(&self, key_id: Id) -> Asked<'_, u64> {
+    pub fn count_open(&self, key_id: Id) -> DbFuture<'_, u64> {
         let query =
             sql("SELECT count(*) AS batches FROM batches WHERE kept_until IS NULL AND key_id = $1").bind(key_id);
-        Box::pin(async move { Ok(self.all(query, |row| row.whole("batches")).await?.pop().unwrap_or(0)) })
+        Box::pin(async move { Ok(self.fetch_all(query, |row| row.unsigned("batches")).await?.pop().unwrap_or(0)) })
     }
 
     /// Returns up to `limit` open batches, with at most `per_key` for each key. Every key's oldest batch is selected before any key's second.
-    pub fn next_batches(&self, per_key: u64, limit: u64) -> Asked<'_, Vec<Batch>> {
+    pub fn next_batches(&self, per_key: u64, limit: u64) -> DbFuture<'_, Vec<Batch>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batches WHERE id IN (SELECT id FROM (SELECT id, \
              ROW_NUMBER() OVER (PARTITION BY key_id ORDER BY id) AS place FROM batches WHERE kept_until IS NULL) ranked \
              WHERE place <= $1 ORDER BY place, id LIMIT $2) ORDER BY id"
         );
-        let query = sql_of(text).bind(per_key).bind(limit);
+        let query = dynamic_sql(text).bind(per_key).bind(limit);
         Box::pin(async move {
-            Ok(self.all(query, read_if_readable).await?.into_iter().filter_map(|(_, batch)| batch).collect())
+            Ok(self.fetch_all(query, read_if_readable).await?.into_iter().filter_map(|(_, batch)| batch).collect())
         })
     }
 
     /// Returns up to `limit` open batches whose IDs follow `after`, and the position of the next page if there may be one.
-    pub fn open_batches(&self, after: Id, limit: u64) -> Asked<'_, (Vec<Batch>, Option<Id>)> {
+    pub fn open_batches(&self, after: Id, limit: u64) -> DbFuture<'_, (Vec<Batch>, Option<Id>)> {
         let text = format!("SELECT {COLUMNS} FROM batches WHERE kept_until IS NULL AND id > $1 ORDER BY id LIMIT $2");
-        let query = sql_of(text).bind(after).bind(limit);
+        let query = dynamic_sql(text).bind(after).bind(limit);
         Box::pin(async move {
-            let rows = self.all(query, read_if_readable).await?;
+            let rows = self.fetch_all(query, read_if_readable).await?;
             let next = rows.last().map(|(id, _)| *id).filter(|_| rows.len() as u64 == limit);
             Ok((rows.into_iter().filter_map(|(_, batch)| batch).collect(), next))
         })
     }
 
     /// Updates the progress of a batch and returns the updated batch.
-    pub fn change<'a>(&'a self, id: Id, how: impl FnOnce(&mut Progress) + Send + 'a) -> Asked<'a, Option<Batch>> {
-        self.ask(move |database| async move {
+    pub fn update_progress<'a>(
+        &'a self,
+        id: Id,
+        how: impl FnOnce(&mut Progress) + Send + 'a,
+    ) -> DbFuture<'a, Option<Batch>> {
+        self.with_database(move |database| async move {
             let Some((change, mut batch)) = lock(database, id).await? else { return Ok(None) };
             how(&mut batch.progress);
             commit(change, &batch).await?;
@@ -165,8 +178,8 @@ impl BatchStore {
 
     /// Ends a batch and makes its result files available to the owner. Returns `false` if another node ended the batch
     /// first.
-    pub fn end<'a>(&'a self, id: Id, files: &'a [Option<File>; 2], now: u64, kept_until: u64) -> Asked<'a, bool> {
-        self.ask(move |database| async move {
+    pub fn end<'a>(&'a self, id: Id, files: &'a [Option<File>; 2], now: u64, kept_until: u64) -> DbFuture<'a, bool> {
+        self.with_database(move |database| async move {
             let locked = lock(database, id).await?.filter(|(_, batch)| batch.progress.ended_at.is_none());
             let Some((mut change, mut batch)) = locked else { return Ok(false) };
             let progress = &mut batch.progress;
@@ -175,7 +188,7 @@ impl BatchStore {
             (progress.ended_at, progress.paused, progress.forecast) = (Some(now), None, None);
             progress.workers.clear();
             for file in files.iter().flatten() {
-                change.run(files::completion(file)).await?;
+                change.run(files::completion_query(file)).await?;
             }
             change.run(sql("UPDATE batches SET kept_until = $2 WHERE id = $1").bind(id).bind(kept_until)).await?;
             change.run(sql("DELETE FROM batch_lines WHERE batch_id = $1").bind(id)).await?;
@@ -185,35 +198,37 @@ impl BatchStore {
     }
 
     /// Marks an ended batch for deletion by expiring its retention period.
-    pub fn remove(&self, id: Id) -> Asked<'_, u64> {
+    pub fn remove(&self, id: Id) -> DbFuture<'_, u64> {
         self.run(sql("UPDATE batches SET kept_until = 0 WHERE id = $1 AND kept_until IS NOT NULL").bind(id))
     }
 
     /// Deletes the batches whose retention period has passed.
-    pub fn forget_batches(&self, now: u64) -> Asked<'_, u64> {
+    pub fn delete_expired(&self, now: u64) -> DbFuture<'_, u64> {
         self.run(sql("DELETE FROM batches WHERE kept_until < $1").bind(now))
     }
 }
 
 /// Starts a transaction and locks the batch, waiting for any other node that is changing the batch.
-async fn lock(database: &Database, id: Id) -> Result<Option<(Change, Batch)>, sqlx::Error> {
+async fn lock(database: &Database, id: Id) -> Result<Option<(DbTransaction, Batch)>, sqlx::Error> {
     let mut change = database.begin().await?;
     if database.is_server() {
         // A machine that fails while holding the lock never closes its connection.
         change.run(sql("SET LOCAL idle_in_transaction_session_timeout = '5s'")).await?;
     }
     let how = if database.is_server() { " FOR UPDATE" } else { "" };
-    let row = change.first(sql_of(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{how}")).bind(id)).await?;
+    let row = change
+        .fetch_optional(dynamic_sql(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{how}")).bind(id))
+        .await?;
     Ok(row.as_ref().map(read).transpose()?.map(|batch| (change, batch)))
 }
 
-async fn commit(mut change: Change, batch: &Batch) -> Result<(), sqlx::Error> {
+async fn commit(mut change: DbTransaction, batch: &Batch) -> Result<(), sqlx::Error> {
     let update = sql("UPDATE batches SET progress = $2 WHERE id = $1");
-    change.run(update.bind(batch.id).bind(text(&batch.progress).as_str())).await?;
+    change.run(update.bind(batch.id).bind(to_json(&batch.progress).as_str())).await?;
     change.commit().await
 }
 
-fn text(value: &impl serde::Serialize) -> String {
+fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("what is kept of a batch is plain structs")
 }
 
@@ -225,8 +240,8 @@ fn read_if_readable(row: &Row) -> Result<(Id, Option<Batch>), sqlx::Error> {
 
 fn read(row: &Row) -> Result<Batch, sqlx::Error> {
     let id = row.bytes("id")?;
-    let terms = encryption::opened(&hex::encode(id), row.optional_blob("terms")?.unwrap_or_default());
-    let terms = terms.map_err(|_| unreadable("terms", "is encrypted with a key that this node does not have"))?;
+    let terms = encryption::decrypt(&hex::encode(id), row.optional_blob("terms")?.unwrap_or_default());
+    let terms = terms.map_err(|_| decode_error("terms", "is encrypted with a key that this node does not have"))?;
     Ok(Batch {
         id,
         owner: row.bytes("owner")?,
@@ -235,8 +250,8 @@ fn read(row: &Row) -> Result<Batch, sqlx::Error> {
         session: row.optional_bytes("session_id")?,
         model: row.text("model")?,
         input_file: row.bytes("input_file")?,
-        created_at: row.whole("created_at")?,
-        terms: serde_json::from_slice(&terms).map_err(|_| unreadable("terms", "is corrupt"))?,
-        progress: serde_json::from_str(&row.text("progress")?).map_err(|_| unreadable("progress", "is corrupt"))?,
+        created_at: row.unsigned("created_at")?,
+        terms: serde_json::from_slice(&terms).map_err(|_| decode_error("terms", "is corrupt"))?,
+        progress: serde_json::from_str(&row.text("progress")?).map_err(|_| decode_error("progress", "is corrupt"))?,
     })
 }

@@ -8,7 +8,7 @@ use ledger::model::{Scope, ScopeKind};
 
 /// The response cache settings of one key or team.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CacheTerms {
+pub struct TenantCacheSettings {
     /// The key or team to which the settings apply.
     pub scope: Scope,
     /// The time for which a response is served from the cache.
@@ -27,18 +27,18 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn caches(&self) -> Result<Vec<CacheTerms>, sqlx::Error> {
+    pub async fn caches(&self) -> Result<Vec<TenantCacheSettings>, sqlx::Error> {
         let query = sql(
             "SELECT scope_id, scope_kind, ttl_s, price_percent, models, begun_at FROM answer_caches ORDER BY scope_id",
         );
-        self.all(query).await?.iter().map(read).collect()
+        self.fetch_all(query).await?.iter().map(read).collect()
     }
 
     /// Creates or updates the response cache settings of a key or team.
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn set_cache(&self, terms: &CacheTerms) -> Result<(), sqlx::Error> {
+    pub async fn set_cache(&self, terms: &TenantCacheSettings) -> Result<(), sqlx::Error> {
         let models = serde_json::json!(terms.models.iter().collect::<Vec<_>>()).to_string();
         let query = sql("INSERT INTO answer_caches (scope_id, scope_kind, ttl_s, price_percent, models, begun_at) \
                          VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (scope_id) DO UPDATE SET ttl_s = excluded.ttl_s, \
@@ -60,15 +60,15 @@ impl Database {
     }
 }
 
-fn read(row: &Row) -> Result<CacheTerms, sqlx::Error> {
+fn read(row: &Row) -> Result<TenantCacheSettings, sqlx::Error> {
     let kind = if row.text("scope_kind")? == format::kind(ScopeKind::Team) { ScopeKind::Team } else { ScopeKind::Key };
     let models: Vec<String> =
         serde_json::from_str(&row.text("models")?).map_err(|cause| sqlx::Error::Decode(cause.into()))?;
-    Ok(CacheTerms {
+    Ok(TenantCacheSettings {
         scope: Scope { kind, id: row.bytes("scope_id")? },
-        ttl_s: row.whole("ttl_s")?,
-        price_percent: u8::try_from(row.whole("price_percent")?).unwrap_or(100),
+        ttl_s: row.unsigned("ttl_s")?,
+        price_percent: u8::try_from(row.unsigned("price_percent")?).unwrap_or(100),
         models: ModelPatterns::new(models),
-        begun_at: row.whole("begun_at")?,
+        begun_at: row.unsigned("begun_at")?,
     })
 }

@@ -4,7 +4,7 @@
 mod space;
 
 use crate::db::Database;
-use crate::db::sql::{Query, Row, sql, sql_among};
+use crate::db::sql::{Query, Row, sql, sql_with_list};
 use crate::identity::Identity;
 use dialects::responses::items;
 use jobs::{Job, Jobs, Schedule};
@@ -14,16 +14,16 @@ use std::time::Duration;
 
 /// The maximum number of responses in a conversation. A response beyond this depth cannot be continued.
 pub const DEPTH_MAX: usize = 2_000;
-const LOOK_EVERY: Duration = Duration::from_secs(600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 /// The maximum number of rows that one statement deletes.
 const REMOVED_MAX: u64 = 1_000;
 /// The size of a row and its index entries, excluding the two text columns.
 const ROW_BYTES: u64 = 300;
 /// The delay before size changes are written to the database. They are batched because many responses share one row.
-const SETTLE_EVERY: Duration = Duration::from_secs(10);
-/// The number of rows that one query examines to free space. `LOOKS_MAX` limits the number of such queries.
-const OLDEST: u64 = 100;
-const LOOKS_MAX: usize = 20;
+const FLUSH_DELAY: Duration = Duration::from_secs(10);
+/// The number of rows that one query examines to free space. `EVICTION_PAGES_MAX` limits the number of such queries.
+const EVICTION_PAGE_SIZE: u64 = 100;
+const EVICTION_PAGES_MAX: usize = 20;
 
 /// The store for responses, backed by the key database. Operations fail without waiting while the database is down.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl StoredResponse {
     /// Returns the input items followed by the output items.
     pub fn items(&self) -> Vec<String> {
         let mut all = items::split(&self.input).unwrap_or_default();
-        all.extend(items::of_response(&self.response).unwrap_or_default());
+        all.extend(items::from_response(&self.response).unwrap_or_default());
         all
     }
 }
@@ -65,7 +65,7 @@ impl Conversations {
         Self { identity, room: Arc::default() }
     }
 
-    async fn ask<T: Send, A: Future<Output = Result<T, sqlx::Error>> + Send>(
+    async fn with_database<T: Send, A: Future<Output = Result<T, sqlx::Error>> + Send>(
         &self,
         question: impl FnOnce(Database) -> A,
     ) -> Result<T, sqlx::Error> {
@@ -77,7 +77,7 @@ impl Conversations {
     ///
     /// To free space, the key's oldest responses are evicted first, and then the oldest responses of any key. The
     /// responses in `before`, which precede the new response in its conversation, are never evicted.
-    pub async fn keep(
+    pub async fn store(
         &self,
         key_id: Owner,
         kept: &StoredResponse,
@@ -94,30 +94,30 @@ impl Conversations {
         .bind(now)
         .bind(kept.input.as_str())
         .bind(kept.response.as_str());
-        self.ask(|database| async move {
-            self.room.learn(&database).await?;
-            let Some(own) = self.room.to_free(key_id, size, most) else { return Ok(false) };
-            if !self.free(&database, Some(key_id), own, before).await?
-                || !self.free(&database, None, self.room.excess(size, most), before).await?
+        self.with_database(|database| async move {
+            self.room.ensure_loaded(&database).await?;
+            let Some(own) = self.room.bytes_to_free(key_id, size, most) else { return Ok(false) };
+            if !self.evict(&database, Some(key_id), own, before).await?
+                || !self.evict(&database, None, self.room.excess(size, most), before).await?
             {
                 return Ok(false);
             }
             let is_new = database.run(insert).await? > 0;
-            if is_new && self.room.count(key_id, now, size.cast_signed()) {
-                self.settle_later();
+            if is_new && self.room.record_change(key_id, now, size.cast_signed()) {
+                self.schedule_flush();
             }
             Ok(true)
         })
         .await
     }
 
-    fn settle_later(&self) {
+    fn schedule_flush(&self) {
         let job = Job::new("response-totals").uses_database();
-        let schedule = Schedule::until_success(SETTLE_EVERY).first_after(SETTLE_EVERY);
+        let schedule = Schedule::until_success(FLUSH_DELAY).first_after(FLUSH_DELAY);
         self.identity.jobs().schedule(job, schedule, self.clone(), |store| {
             Box::pin(async move {
                 let room = &store.room;
-                store.ask(|database| async move { room.settle(&database).await }).await?;
+                store.with_database(|database| async move { room.flush(&database).await }).await?;
                 Ok(())
             })
         });
@@ -125,7 +125,7 @@ impl Conversations {
 
     /// Evicts the oldest responses of one key, or of all keys, until `bytes` are freed. Returns `false` if too little
     /// can be evicted.
-    async fn free(
+    async fn evict(
         &self,
         database: &Database,
         of: Option<Owner>,
@@ -138,21 +138,21 @@ impl Conversations {
         let mut freed = 0;
         let mut gone = Vec::new();
         let mut place = (first_hour(database, of).await? * HOUR_US, String::new());
-        for _ in 0..LOOKS_MAX {
-            let rows = database.all(oldest(of, &place)).await?;
+        for _ in 0..EVICTION_PAGES_MAX {
+            let rows = database.fetch_all(oldest_query(of, &place)).await?;
             for row in &rows {
-                place = (row.whole("created_at")?, row.text("id")?);
+                place = (row.unsigned("created_at")?, row.text("id")?);
                 if freed < bytes && !but.contains(&place.1) {
-                    freed += row.whole("bytes")? + ROW_BYTES;
+                    freed += row.unsigned("bytes")? + ROW_BYTES;
                     gone.push(place.1.clone());
                 }
             }
-            if freed >= bytes || (rows.len() as u64) < OLDEST {
+            if freed >= bytes || (rows.len() as u64) < EVICTION_PAGE_SIZE {
                 break;
             }
         }
         // If very many responses must be evicted, the rest are evicted when the next response is stored.
-        if freed < bytes && (gone.len() as u64) < OLDEST {
+        if freed < bytes && (gone.len() as u64) < EVICTION_PAGE_SIZE {
             return Ok(false);
         }
         tracing::debug!(
@@ -162,33 +162,33 @@ impl Conversations {
         );
         let text = "DELETE FROM responses WHERE id IN ({}) RETURNING key_id, created_at, \
                     CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) AS bytes";
-        self.count_removed(&database.all(sql_among(text, gone.iter().map(String::as_str))).await?)?;
+        self.count_removed(&database.fetch_all(sql_with_list(text, gone.iter().map(String::as_str))).await?)?;
         Ok(true)
     }
 
     fn count_removed(&self, rows: &[Row]) -> Result<(), sqlx::Error> {
         for row in rows {
-            let bytes = (row.whole("bytes")? + ROW_BYTES).cast_signed();
-            if self.room.count(row.bytes("key_id")?, row.whole("created_at")?, -bytes) {
-                self.settle_later();
+            let bytes = (row.unsigned("bytes")? + ROW_BYTES).cast_signed();
+            if self.room.record_change(row.bytes("key_id")?, row.unsigned("created_at")?, -bytes) {
+                self.schedule_flush();
             }
         }
         Ok(())
     }
 
     /// Returns the response with this ID if it belongs to the key.
-    pub async fn one(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
+    pub async fn get(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
         let query = sql("SELECT id, previous_id, input, response FROM responses WHERE id = $1 AND key_id = $2");
         let query = query.bind(id).bind(key_id);
-        let row = self.ask(|database| async move { database.first(query).await }).await?;
+        let row = self.with_database(|database| async move { database.fetch_optional(query).await }).await?;
         row.as_ref().map(read).transpose()
     }
 
     /// Returns a key's response and all its predecessors, oldest first. The list is empty if part of the conversation
     /// is missing.
     pub async fn conversation(&self, key_id: [u8; 16], id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
-        let query = conversation(key_id, id);
-        let rows = self.ask(|database| async move { database.all(query).await }).await?;
+        let query = conversation_query(key_id, id);
+        let rows = self.with_database(|database| async move { database.fetch_all(query).await }).await?;
         let found = rows.iter().map(read).collect::<Result<Vec<_>, _>>()?;
         let is_whole = found.first().is_some_and(|first| first.previous.is_none());
         Ok(if is_whole { found } else { Vec::new() })
@@ -199,7 +199,7 @@ impl Conversations {
         let query = sql("DELETE FROM responses WHERE id = $1 AND key_id = $2 RETURNING key_id, created_at, \
                          CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) AS bytes");
         let query = query.bind(id).bind(key_id);
-        let removed = self.ask(|database| async move { database.all(query).await }).await?;
+        let removed = self.with_database(|database| async move { database.fetch_all(query).await }).await?;
         self.count_removed(&removed)?;
         Ok(!removed.is_empty())
     }
@@ -211,7 +211,7 @@ fn read(row: &Row) -> Result<StoredResponse, sqlx::Error> {
     Ok(StoredResponse { id, previous, input: row.text("input")?, response: row.text("response")? })
 }
 
-fn conversation(key_id: [u8; 16], id: &str) -> Query {
+fn conversation_query(key_id: [u8; 16], id: &str) -> Query {
     sql("WITH RECURSIVE talk (id, previous_id, input, response, depth) AS ( \
              SELECT id, previous_id, input, response, 1 FROM responses WHERE id = $1 AND key_id = $2 \
              UNION ALL \
@@ -229,11 +229,14 @@ async fn first_hour(database: &Database, of: Option<Owner>) -> Result<u64, sqlx:
     // Sizes that are not in the database yet belong to very recent responses.
     let last = base::clock::wall_us() / HOUR_US - 1;
     let query = sql("SELECT coalesce(min(hour), $2) AS hour FROM responses_held WHERE key_id = $1");
-    database.first(query.bind(owner).bind(last)).await?.map_or(Ok(last), |row| Ok(row.whole("hour")?.min(last)))
+    database
+        .fetch_optional(query.bind(owner).bind(last))
+        .await?
+        .map_or(Ok(last), |row| Ok(row.unsigned("hour")?.min(last)))
 }
 
 /// Builds the query for the next page of responses in order of creation.
-fn oldest(of: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
+fn oldest_query(of: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
     let query = match of {
         Some(_) => {
             sql("SELECT id, created_at, CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) \
@@ -245,13 +248,13 @@ fn oldest(of: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
                      AS bytes FROM responses WHERE (created_at, id) > ($1, $2) ORDER BY created_at, id LIMIT $3")
         }
     };
-    let query = query.bind(*created_at).bind(id.as_str()).bind(OLDEST);
+    let query = query.bind(*created_at).bind(id.as_str()).bind(EVICTION_PAGE_SIZE);
     if let Some(owner) = of { query.bind(owner) } else { query }
 }
 
 /// Starts the job that deletes stored responses after this many hours.
-pub fn keep_responses_for(jobs: &Jobs, database: Database, hours: u64) {
-    let schedule = Schedule::every(LOOK_EVERY).first_after(Duration::ZERO);
+pub fn start_response_cleanup(jobs: &Jobs, database: Database, hours: u64) {
+    let schedule = Schedule::every(CLEANUP_INTERVAL).first_after(Duration::ZERO);
     jobs.schedule(Job::new("response-retention").needs_database(), schedule, database, move |database| {
         Box::pin(async move {
             let before = base::clock::wall_us().saturating_sub(hours.saturating_mul(HOUR_US));
@@ -292,19 +295,19 @@ mod tests {
         let mine = [1; 16];
         let other = [2; 16];
         for (id, previous) in [("a", None), ("b", Some("a")), ("c", Some("b")), ("d", Some("b"))] {
-            assert!(store.keep(mine, &kept(id, previous), &[], 1 << 30).await.unwrap());
+            assert!(store.store(mine, &kept(id, previous), &[], 1 << 30).await.unwrap());
         }
         let ids = |talk: Vec<StoredResponse>| talk.into_iter().map(|kept| kept.id).collect::<Vec<_>>();
         assert_eq!(ids(store.conversation(mine, "d").await.unwrap()), ["a", "b", "d"]);
         assert_eq!(store.conversation(other, "d").await.unwrap(), []);
-        assert_eq!(store.one(other, "a").await.unwrap(), None);
-        let one = store.one(mine, "b").await.unwrap().unwrap();
+        assert_eq!(store.get(other, "a").await.unwrap(), None);
+        let one = store.get(mine, "b").await.unwrap().unwrap();
         assert_eq!(one.items(), [r#"{"said":"b"}"#, r#"{"told":"b"}"#]);
         assert!(!store.remove(other, "a").await.unwrap());
         assert!(store.remove(mine, "a").await.unwrap());
         assert_eq!(store.conversation(mine, "d").await.unwrap(), []);
         remove_before(identity.database(), base::clock::wall_us() + 1).await.unwrap();
-        assert_eq!(store.one(mine, "d").await.unwrap(), None);
+        assert_eq!(store.get(mine, "d").await.unwrap(), None);
     }
 
     /// Returns the actual total size of the stored responses, and the total recorded in `responses_held`.
@@ -313,7 +316,7 @@ mod tests {
         let rows = " SELECT CAST(coalesce(sum(octet_length(input) + octet_length(response) + 300), 0) AS BIGINT) AS bytes FROM responses";
         let counted = " SELECT CAST(coalesce(sum(bytes), 0) AS BIGINT) AS bytes FROM responses_held";
         let database = store.identity.database();
-        let sum = async |text| database.first(sql(text)).await.unwrap().unwrap().whole("bytes").unwrap();
+        let sum = async |text| database.fetch_optional(sql(text)).await.unwrap().unwrap().unsigned("bytes").unwrap();
         (sum(rows).await, sum(counted).await)
     }
 
@@ -337,37 +340,39 @@ mod tests {
             let first = "0".to_owned();
             for number in 0..80 {
                 // Each response continues the first response, which must therefore survive eviction.
-                assert!(store.keep(greedy, &of(number.to_string()), std::slice::from_ref(&first), most).await.unwrap());
+                assert!(
+                    store.store(greedy, &of(number.to_string()), std::slice::from_ref(&first), most).await.unwrap()
+                );
             }
             assert_eq!(held(&store).await.0, most / 2, "alone it has half");
-            let is_there = async |number: u32| store.one(greedy, &number.to_string()).await.unwrap().is_some();
+            let is_there = async |number: u32| store.get(greedy, &number.to_string()).await.unwrap().is_some();
             assert_eq!([is_there(0).await, is_there(1).await, is_there(79).await], [true, false, true]);
             // Other keys still have space, and a new node reads the current sizes from the database.
-            store.room.settle(identity.database()).await.unwrap();
+            store.room.flush(identity.database()).await.unwrap();
             assert_eq!(held(&store).await, (50_000, 50_000));
             let store = Conversations::new(identity.clone());
             for number in 0..40 {
-                assert!(store.keep(other, &of(format!("other {number}")), &[], most).await.unwrap());
+                assert!(store.store(other, &of(format!("other {number}")), &[], most).await.unwrap());
             }
             assert_eq!(held(&store).await.0, 50_000 + 25_000);
             assert!(
                 !store
-                    .keep(other, &StoredResponse { response: "x".repeat(60_000), ..of("large".into()) }, &[], most)
+                    .store(other, &StoredResponse { response: "x".repeat(60_000), ..of("large".into()) }, &[], most)
                     .await
                     .unwrap()
             );
             // Many new keys also get space, because the oldest responses of any key are evicted.
             for number in 0..40u8 {
-                assert!(store.keep([100 + number; 16], &of(format!("new {number}")), &[], most).await.unwrap());
+                assert!(store.store([100 + number; 16], &of(format!("new {number}")), &[], most).await.unwrap());
             }
             assert_eq!(held(&store).await.0, most - most / 10);
             assert!(store.remove(other, "other 39").await.unwrap() && !store.remove(other, "other 39").await.unwrap());
-            store.room.settle(identity.database()).await.unwrap();
+            store.room.flush(identity.database()).await.unwrap();
             let (rows, counted) = held(&store).await;
             assert_eq!((rows, counted), (most - most / 10 - 1_000, rows));
             store.conversation(other, "other 38").await.unwrap();
             remove_before(identity.database(), 1).await.unwrap();
-            crate::db::query_plans::none_scans(identity.database()).await;
+            crate::db::query_plans::assert_no_scans(identity.database()).await;
             identity.database().close().await;
         }
     }

@@ -15,18 +15,18 @@ pub use storage::{Correction, list, return_budget_changes, take_budget_changes};
 
 use crate::db::Lane;
 use crate::identity::{Identity, StoreError, StoredPrice};
-use crate::usage::{Closed, Month, UsagePlace, closed};
+use crate::usage::{ClosedMonth, Month, UsageCursor, last_closed_month};
 use base::clock::wall_us;
 use gateway_config::calendar::Calendar;
-use plan::{Call, Repriced};
+use plan::{Call, RepricedCall};
 use std::collections::{BTreeMap, HashMap};
 
 /// A function that returns the other names of a requested model.
-pub type OtherNames<'a> = &'a (dyn Fn(&str) -> Names + Sync);
+pub type OtherNames<'a> = &'a (dyn Fn(&str) -> PriceNames + Sync);
 
 /// The names, other than the requested name, under which a model's price may be set.
 #[derive(Clone, Debug)]
-pub struct Names {
+pub struct PriceNames {
     /// The model to which an alias resolves.
     pub behind: String,
     /// The provider's name for the resolved model.
@@ -35,7 +35,7 @@ pub struct Names {
     pub by_target: bool,
 }
 
-impl Names {
+impl PriceNames {
     /// Returns the names to use for a model that is no longer served.
     pub fn unknown(model: &str) -> Self {
         Self { behind: model.to_owned(), there: model.to_owned(), by_target: true }
@@ -68,7 +68,7 @@ struct Pass<'a> {
     correction: Correction,
     /// The price history with the correction and without it.
     prices: [PriceHistory; 2],
-    names: HashMap<String, Names>,
+    names: HashMap<String, PriceNames>,
     budgets: Budgets<'a>,
     calendar: &'a Calendar,
 }
@@ -79,16 +79,16 @@ impl<'a> Corrector<'a> {
     /// # Errors
     /// See [`StoreError`].
     pub async fn preview(self, new: &StoredPrice) -> Result<Changes, StoreError> {
-        let database = self.identity.database().on(Lane::Reports);
-        let prices = [self.prices.clone().with(new), self.prices.clone()];
-        let mut pass = self.pass(Correction::of(new, wall_us()), prices).await?;
-        let closed = closed(&database).await?;
+        let database = self.identity.database().with_lane(Lane::Reports);
+        let prices = [self.prices.clone().with_price(new), self.prices.clone()];
+        let mut pass = self.pass(Correction::new(new, wall_us()), prices).await?;
+        let closed = last_closed_month(&database).await?;
         let mut changes = Changes::default();
         loop {
-            let calls = storage::page(&database, &pass.correction, &pass.models(), pass.until()).await?;
+            let calls = storage::page(&database, &pass.correction, &pass.models(), pass.end_time()).await?;
             let Some(last) = calls.last() else { return Ok(changes) };
             pass.correction.place = last.place.clone();
-            pass.decide(&calls, &closed, &mut changes).await?;
+            pass.reprice(&calls, &closed, &mut changes).await?;
         }
     }
 
@@ -101,13 +101,14 @@ impl<'a> Corrector<'a> {
         let database = self.identity.database();
         let before = self.prices.clone().with_all(&correction.model, correction.prices_before.clone());
         let mut pass = self.pass(correction, [self.prices.clone(), before]).await?;
-        let closed = closed(database).await?;
+        let closed = last_closed_month(database).await?;
         loop {
             let calls =
-                storage::page(&database.on(Lane::Reports), &pass.correction, &pass.models(), pass.until()).await?;
+                storage::page(&database.with_lane(Lane::Reports), &pass.correction, &pass.models(), pass.end_time())
+                    .await?;
             let Some(last) = calls.last() else { return Ok(storage::end_pass(database, &pass.correction).await?) };
             let mut changes = Changes::default();
-            let repriced = pass.decide(&calls, &closed, &mut changes).await?;
+            let repriced = pass.reprice(&calls, &closed, &mut changes).await?;
             let began_us = base::clock::boot_us();
             if !storage::write(database, &pass.correction, &last.place, &closed, &repriced, &changes).await? {
                 return Ok(());
@@ -128,35 +129,35 @@ impl<'a> Corrector<'a> {
 impl Pass<'_> {
     /// The time for which the old price may still be used. Nodes receive a new price within seconds, but a request may
     /// have been queued for minutes with the old price.
-    const LEARNED_US: u64 = 900_000_000;
+    const PROPAGATION_US: u64 = 900_000_000;
 
     /// Returns the requested model names that resolve to the corrected model.
     fn models(&self) -> Vec<&str> {
         let priced = self.correction.names();
-        let is_priced = |others: &Names| priced.contains(&&*others.behind) || priced.contains(&&*others.there);
+        let is_priced = |others: &PriceNames| priced.contains(&&*others.behind) || priced.contains(&&*others.there);
         self.names.iter().filter(|(_, others)| is_priced(others)).map(|(model, _)| model.as_str()).collect()
     }
 
-    fn until(&self) -> u64 {
+    fn end_time(&self) -> u64 {
         let next = self.prices[0].next_after(&self.correction.model, self.correction.valid_from);
-        next.unwrap_or(u64::MAX).min(self.correction.id + Self::LEARNED_US)
+        next.unwrap_or(u64::MAX).min(self.correction.id + Self::PROPAGATION_US)
     }
 
-    async fn decide<'c>(
+    async fn reprice<'c>(
         &mut self,
         calls: &'c [Call],
-        closed: &Closed,
+        closed: &ClosedMonth,
         changes: &mut Changes,
-    ) -> Result<Vec<Repriced<'c>>, StoreError> {
+    ) -> Result<Vec<RepricedCall<'c>>, StoreError> {
         let now = self.calendar.windows(wall_us());
         let mut months: HashMap<u64, String> = HashMap::new();
         let mut month = |day: u64| {
-            let named = || Month::of_day(day, self.calendar).map(|month| month.to_string()).unwrap_or_default();
+            let named = || Month::from_day(day, self.calendar).map(|month| month.to_string()).unwrap_or_default();
             months.entry(day).or_insert_with(named).clone()
         };
         let mut all = Vec::new();
         for call in calls {
-            let UsagePlace { started_at, .. } = call.place;
+            let UsageCursor { started_at, .. } = call.place;
             let others = self.names.get(&call.model);
             let [behind, there] = others.map_or([&call.model; 2], |others| [&others.behind, &others.there]);
             let own = [&call.model, behind, &call.pool, there].map(String::as_str);
@@ -165,14 +166,15 @@ impl Pass<'_> {
             let of_target = of_target.iter().filter(|_| others.is_none_or(|others| others.by_target));
             let names: Vec<&str> = of_target.map(String::as_str).chain(own).collect();
             let Some((_, new)) =
-                self.prices[0].of(&names, started_at).filter(|(name, _)| *name == self.correction.model)
+                self.prices[0].price_at(&names, started_at).filter(|(name, _)| *name == self.correction.model)
             else {
                 continue;
             };
-            let Some(cost) = plan::cost(call, new, self.prices[1].of(&names, started_at).map(|(_, old)| old)) else {
+            let Some(cost) = plan::cost(call, new, self.prices[1].price_at(&names, started_at).map(|(_, old)| old))
+            else {
                 continue;
             };
-            let is_closed = closed.has(started_at, call.counted.windows.day);
+            let is_closed = closed.contains(started_at, call.counted.windows.day);
             if is_closed && cost.nano_usd == call.cost_nano_usd {
                 continue;
             }
@@ -183,13 +185,13 @@ impl Pass<'_> {
             );
             let months = (of.clone(), if is_closed { month(now.day) } else { of });
             changes.months.entry(months.clone()).or_default().add(call, cost);
-            for window in self.budgets.windows_of(call, &own[..3], now).await? {
+            for window in self.budgets.open_windows(call, &own[..3], now).await? {
                 // The spend of a closed month also stays unchanged in budgets, except for lifetime budgets.
                 if !is_closed || window.kind.is_total() {
                     *changes.budgets.entry(window).or_default() += cost.nano_usd - call.cost_nano_usd;
                 }
             }
-            all.push(Repriced { call, cost, carried: is_closed.then_some(months) });
+            all.push(RepricedCall { call, cost, carried: is_closed.then_some(months) });
         }
         Ok(all)
     }

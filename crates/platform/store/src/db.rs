@@ -17,10 +17,10 @@ mod tables;
 mod transaction;
 mod transfer;
 
-pub use backup::NotFilled;
+pub use backup::RestoreError;
 pub use database::{Database, DatabaseError};
 pub(crate) use database::{KEY_QUERIES_MAX, Lane};
 pub use foreign::read_tables;
 pub use schema::{Schema, Step};
-pub use transaction::Change;
-pub use transfer::{Followed, Moved, Mover, NotMoved, Progress};
+pub use transaction::DbTransaction;
+pub use transfer::{CopySummary, DatabaseTransfer, Progress, SyncCursor, TransferError};

@@ -8,7 +8,7 @@ pub fn reserve(most: u64) -> u64 {
 }
 
 /// Returns the bytes of its own data that a key must free for a new entry, or `None` if the entry cannot fit.
-pub fn to_free(held: u64, total: u64, size: u64, most: u64) -> Option<u64> {
+pub fn bytes_to_free(held: u64, total: u64, size: u64, most: u64) -> Option<u64> {
     // Each freed byte also increases the free space, so freeing half of the excess is enough.
     let by_share = (held + total + 2 * size).saturating_sub(most).div_ceil(2);
     let by_reserve = (held + size).saturating_sub(reserve(most));
@@ -22,16 +22,16 @@ mod tests {
     #[test]
     fn a_key_may_use_the_free_space_and_at_least_a_tenth() {
         // A single key gets half of the space.
-        assert_eq!([to_free(40, 40, 10, 100), to_free(50, 50, 10, 100)], [Some(0), Some(10)]);
+        assert_eq!([bytes_to_free(40, 40, 10, 100), bytes_to_free(50, 50, 10, 100)], [Some(0), Some(10)]);
         // A new key gets its tenth even when almost no space is free.
-        assert_eq!([to_free(0, 95, 10, 100), to_free(5, 95, 10, 100)], [Some(0), Some(5)]);
-        assert_eq!([to_free(0, 95, 11, 100), to_free(0, 0, 51, 100)], [None, None]);
+        assert_eq!([bytes_to_free(0, 95, 10, 100), bytes_to_free(5, 95, 10, 100)], [Some(0), Some(5)]);
+        assert_eq!([bytes_to_free(0, 95, 11, 100), bytes_to_free(0, 0, 51, 100)], [None, None]);
         // Keys that all use as much as they can end up with equal shares.
         let mut held = [0u64; 4];
         for turn in 0..2_000 {
             let key = turn % 4;
             let total = held.iter().sum();
-            let freed = to_free(held[key], total, 1, 1_000).unwrap();
+            let freed = bytes_to_free(held[key], total, 1, 1_000).unwrap();
             held[key] += 1 - freed.min(1);
         }
         assert_eq!(held, [200; 4]);

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// Formats a wall-clock time in microseconds as RFC 3339.
-pub fn moment(wall_us: u64) -> String {
+pub fn rfc3339(wall_us: u64) -> String {
     let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(wall_us) * 1_000).ok();
     at.and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_default()
 }
@@ -17,7 +17,7 @@ pub fn scope(scope: Scope) -> String {
 }
 
 /// Quotes a name, if necessary, so that it is a single word in a shell command.
-pub fn word(name: &str) -> Cow<'_, str> {
+pub fn shell_quote(name: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_alphanumeric() || "_-.:@/+,%=".contains(c);
     if !name.is_empty() && name.chars().all(is_plain) {
         return name.into();
@@ -43,6 +43,6 @@ mod tests {
     fn a_name_is_formatted_as_one_shell_word() {
         let names = ["gpt-4.1", "user:Tom Weiß", "gpt-*", "O'Brien & Co", ""];
         let words = ["gpt-4.1", "'user:Tom Weiß'", "'gpt-*'", r"'O'\''Brien & Co'", "''"];
-        assert_eq!(names.map(word), words);
+        assert_eq!(names.map(shell_quote), words);
     }
 }

@@ -21,25 +21,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The interval between polls of the database.
-const REFRESH: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for which cached prices are trusted if the database reports no change.
-const BELIEVED_US: u64 = 300_000_000;
+const CACHE_TTL_US: u64 = 300_000_000;
 /// The maximum time that startup waits for the prices. The measured distance to the database is added.
-const FIRST_WAIT: Duration = Duration::from_secs(2);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of unpriced models that the log warning lists.
-const NAMED_MAX: usize = 10;
+const LOGGED_MODELS_MAX: usize = 10;
 
-type Stored = HashMap<String, Price>;
+type StoredPrices = HashMap<String, Price>;
 
 /// The prices in effect on this node.
 #[derive(Debug, Default)]
 pub struct PriceBook {
     configured: BTreeMap<String, Price>,
     /// The served models, replaced as a whole when the models change.
-    served: RwLock<Arc<Served>>,
+    served: RwLock<Arc<ServedModels>>,
     /// The gauge that counts the served models without a price.
     without_price: Option<IntGauge>,
-    stored: RwLock<Arc<Stored>>,
+    stored: RwLock<Arc<StoredPrices>>,
     uses_list_prices: AtomicBool,
     last_read: Mutex<LastRead>,
     file: Option<PathBuf>,
@@ -47,7 +47,7 @@ pub struct PriceBook {
 
 /// A snapshot of the served models.
 #[derive(Debug, Default)]
-struct Served {
+struct ServedModels {
     models: Vec<ServedModel>,
     /// The models that the gateway serves without a provider. They are free unless a price is set.
     built_in: HashSet<String>,
@@ -65,7 +65,7 @@ struct LastRead {
 
 impl PriceBook {
     /// Creates a price book that contains only the configured prices.
-    pub fn configured(configured: BTreeMap<String, Price>) -> Self {
+    pub fn from_configured(configured: BTreeMap<String, Price>) -> Self {
         Self { configured, ..Self::default() }
     }
 
@@ -81,25 +81,26 @@ impl PriceBook {
         metrics.register(Box::new(without_price.clone()))?;
         let mut book =
             Self { configured: config.prices.clone(), without_price: Some(without_price), ..Self::default() };
-        book.serve(config);
+        book.set_served_models(config);
         Ok(Box::pin(async move {
             let stored = load(&file).unwrap_or_else(|error| {
                 tracing::warn!(path = %file.display(), %error, "failed to load the price file");
-                Stored::default()
+                StoredPrices::default()
             });
             book.uses_list_prices = list_marker(&file).exists().into();
             (book.stored, book.file) = (RwLock::new(Arc::new(stored)), Some(file));
             let book = Arc::new(book);
             // If the database is down, the cached file applies until the database responds.
-            let read = tokio::time::timeout(identity.allow_for_distance(FIRST_WAIT), book.refresh(&identity)).await;
-            book.count();
+            let read =
+                tokio::time::timeout(identity.allow_for_distance(STARTUP_TIMEOUT), book.refresh(&identity)).await;
+            book.update_metrics();
             // Without data from the database or the file, it is unknown which models lack a price.
-            if matches!(read, Ok(Ok(()))) || !book.stored().is_empty() {
-                book.warn();
+            if matches!(read, Ok(Ok(()))) || !book.stored_prices().is_empty() {
+                book.warn_unpriced();
             }
             let job = Job::new("price-refresh").needs_database();
             let state = (book.clone(), identity.clone());
-            identity.jobs().schedule(job, Schedule::every(REFRESH), state, |(book, identity)| {
+            identity.jobs().schedule(job, Schedule::every(REFRESH_INTERVAL), state, |(book, identity)| {
                 Box::pin(async move { Ok(book.refresh(identity).await?) })
             });
             book
@@ -117,8 +118,8 @@ impl PriceBook {
         if last_read.changes == [last_change; 2] && now < last_read.until {
             return Ok(());
         }
-        let mut stored = Stored::new();
-        let mut until = now + BELIEVED_US;
+        let mut stored = StoredPrices::new();
+        let mut until = now + CACHE_TTL_US;
         // Rows arrive oldest first, so the newest price that has taken effect wins.
         for row in identity.prices().await? {
             if row.valid_from <= now {
@@ -129,7 +130,7 @@ impl PriceBook {
         }
         self.use_list_prices(identity.list_price_setting().await?.is_enabled);
         *self.last_read.lock() = LastRead { changes: [last_read.changes[1], last_change], until };
-        if stored == *self.stored() {
+        if stored == *self.stored_prices() {
             return Ok(());
         }
         if let Some(file) = &self.file
@@ -138,7 +139,7 @@ impl PriceBook {
             tracing::warn!(path = %file.display(), %error, "failed to write the price file");
         }
         *self.stored.write() = Arc::new(stored);
-        self.count();
+        self.update_metrics();
         Ok(())
     }
 
@@ -152,32 +153,32 @@ impl PriceBook {
         {
             tracing::warn!(path = %marker.display(), %error, "failed to save the built-in prices setting");
         }
-        self.count();
+        self.update_metrics();
     }
 
     /// Returns the configured prices by model or pool.
-    pub fn of_configuration(&self) -> &BTreeMap<String, Price> {
+    pub fn configured_prices(&self) -> &BTreeMap<String, Price> {
         &self.configured
     }
 
     /// Returns the models that the gateway serves.
-    pub fn served(&self) -> Vec<ServedModel> {
+    pub fn served_models(&self) -> Vec<ServedModel> {
         self.models().models.clone()
     }
 
-    fn models(&self) -> Arc<Served> {
+    fn models(&self) -> Arc<ServedModels> {
         self.served.read().clone()
     }
 
     /// Replaces the served models with the models in `config`.
-    pub fn serve(&self, config: &Config) {
-        let served = Served { models: ServedModel::all(config), built_in: ServedModel::built_in(config) };
+    pub fn set_served_models(&self, config: &Config) {
+        let served = ServedModels { models: ServedModel::all(config), built_in: ServedModel::built_in(config) };
         *self.served.write() = Arc::new(served);
-        self.count();
+        self.update_metrics();
     }
 
     /// Returns the served models that have no price. A pattern counts as priced if any matching name has a price.
-    pub fn without_price(&self) -> Vec<String> {
+    pub fn unpriced_models(&self) -> Vec<String> {
         let uses_list_prices = self.uses_list_prices();
         let unpriced =
             self.without_own_price().into_iter().filter(|served| !(uses_list_prices && served.has_list_prices()));
@@ -186,7 +187,7 @@ impl PriceBook {
 
     /// Returns the models that have neither an explicit nor an imported price.
     pub fn without_own_price(&self) -> Vec<ServedModel> {
-        let stored = self.stored();
+        let stored = self.stored_prices();
         let of_configuration = self.configured.iter().filter(|(model, _)| !stored.contains_key(*model));
         let priced = stored.iter().chain(of_configuration).filter(|(_, price)| price.is_known());
         let priced: HashSet<&str> = priced.map(|(model, _)| model.as_str()).collect();
@@ -194,7 +195,7 @@ impl PriceBook {
         let own: HashSet<&str> = served.models.iter().map(|served| served.model.as_str()).collect();
         let is_priced = |served: &ServedModel| {
             priced.contains(served.model.as_str())
-                || priced.iter().any(|name| served.is_called(name))
+                || priced.iter().any(|name| served.has_upstream_name(name))
                 || served
                     .upstreams
                     .iter()
@@ -205,16 +206,16 @@ impl PriceBook {
         served.models.iter().filter(|served| !is_priced(served)).cloned().collect()
     }
 
-    fn count(&self) {
+    fn update_metrics(&self) {
         if let Some(gauge) = &self.without_price {
-            gauge.set(i64::try_from(self.without_price().len()).unwrap_or(i64::MAX));
+            gauge.set(i64::try_from(self.unpriced_models().len()).unwrap_or(i64::MAX));
         }
     }
 
-    fn warn(&self) {
-        let without_price = self.without_price();
+    fn warn_unpriced(&self) {
+        let without_price = self.unpriced_models();
         if !without_price.is_empty() {
-            let first = without_price[..without_price.len().min(NAMED_MAX)].join(", ");
+            let first = without_price[..without_price.len().min(LOGGED_MODELS_MAX)].join(", ");
             tracing::warn!(
                 models = first,
                 count = without_price.len(),
@@ -225,14 +226,14 @@ impl PriceBook {
         }
     }
 
-    fn stored(&self) -> Arc<Stored> {
+    fn stored_prices(&self) -> Arc<StoredPrices> {
         self.stored.read().clone()
     }
 }
 
 impl Prices for PriceBook {
-    fn of(&self, model: &str) -> Option<Price> {
-        let said = self.stored().get(model).or_else(|| self.configured.get(model)).cloned();
+    fn get(&self, model: &str) -> Option<Price> {
+        let said = self.stored_prices().get(model).or_else(|| self.configured.get(model)).cloned();
         said.or_else(|| self.models().built_in.contains(model).then(Price::free))
     }
 
@@ -246,18 +247,18 @@ fn list_marker(prices_file: &Path) -> PathBuf {
     prices_file.with_file_name("list-prices-enabled")
 }
 
-fn load(file: &Path) -> io::Result<Stored> {
+fn load(file: &Path) -> io::Result<StoredPrices> {
     match fs::read(file) {
         Ok(bytes) => {
-            let stored: Stored = serde_json::from_slice(&bytes)?;
+            let stored: StoredPrices = serde_json::from_slice(&bytes)?;
             Ok(stored.into_iter().map(|(model, price)| (model, price.or_free())).collect())
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Stored::default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(StoredPrices::default()),
         Err(error) => Err(error),
     }
 }
 
-fn save(file: &Path, stored: &Stored) -> io::Result<()> {
+fn save(file: &Path, stored: &StoredPrices) -> io::Result<()> {
     let json = serde_json::to_vec(stored)?;
     AtomicFile::new(file, Durability::Unsynced).temporary_path(file.with_extension("new")).write(json)
 }
@@ -275,12 +276,12 @@ mod tests {
 
     #[test]
     fn prices_written_by_earlier_builds_are_read() {
-        for stored in support::Stored::all().unwrap() {
+        for stored in support::StorageFixture::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
             let prices = load(&dir.path().join("prices.json")).unwrap();
             let of_quick = Price { input_nano_usd_per_1k: 3_000_000, output_nano_usd_per_1k: 15_000_000, ..price(0) };
-            assert_eq!(prices, Stored::from([("quick".to_owned(), of_quick)]));
+            assert_eq!(prices, StoredPrices::from([("quick".to_owned(), of_quick)]));
         }
     }
 
@@ -294,17 +295,17 @@ mod tests {
             ..Config::default()
         };
         let book = PriceBook::start(&config, identity.clone(), file.clone(), &Registry::new()).unwrap().await;
-        assert_eq!((book.of("a"), book.of("c")), (Some(price(1)), None));
+        assert_eq!((book.get("a"), book.get("c")), (Some(price(1)), None));
         let later = base::clock::wall_us() + 60_000_000;
         identity.set_price("a", price(3), 1, &Actor::node()).await.unwrap();
         identity.set_price("a", price(4), 2, &Actor::node()).await.unwrap();
         identity.set_price("a", price(5), later, &Actor::node()).await.unwrap();
         book.refresh(&identity).await.unwrap();
-        assert_eq!((book.of("a"), book.of("b")), (Some(price(4)), Some(price(2))));
+        assert_eq!((book.get("a"), book.get("b")), (Some(price(4)), Some(price(2))));
         identity.database().close().await;
         assert!(book.refresh(&identity).await.is_err());
         let again = PriceBook::start(&config, identity, file, &Registry::new()).unwrap().await;
-        assert_eq!(again.of("a"), Some(price(4)));
+        assert_eq!(again.get("a"), Some(price(4)));
     }
     #[tokio::test]
     async fn prices_set_by_an_earlier_build_keep_their_meaning() {
@@ -339,15 +340,15 @@ mod tests {
             .into();
         let metrics = Registry::new();
         let book = PriceBook::start(&config, identity.clone(), dir.path().join("p"), &metrics).unwrap().await;
-        assert_eq!(book.without_price(), ["claude-*", "dear", "unsaid"]);
-        assert_eq!((book.of("loopback"), book.of("dear")), (Some(Price::free()), None));
+        assert_eq!(book.unpriced_models(), ["claude-*", "dear", "unsaid"]);
+        assert_eq!((book.get("loopback"), book.get("dear")), (Some(Price::free()), None));
         let shown = || metrics.gather()[0].get_metric()[0].get_gauge().get_value();
         assert_eq!(shown(), 3.0);
         identity.set_price("dear", price(3), 1, &Actor::node()).await.unwrap();
         // Explicitly setting a price of zero marks the model as free.
         identity.set_price("unsaid", price(0), 1, &Actor::node()).await.unwrap();
         book.refresh(&identity).await.unwrap();
-        assert_eq!((book.without_price(), shown()), (vec!["claude-*".to_owned()], 1.0));
-        assert!(book.of("unsaid").unwrap().is_free());
+        assert_eq!((book.unpriced_models(), shown()), (vec!["claude-*".to_owned()], 1.0));
+        assert!(book.get("unsaid").unwrap().is_free());
     }
 }

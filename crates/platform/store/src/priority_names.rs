@@ -28,7 +28,7 @@ pub fn parse(text: &str, most: u8) -> Result<Priority, String> {
 }
 
 /// Formats a priority as its number, followed by its name if it has one.
-pub fn shown(priority: u64) -> String {
+pub fn display(priority: u64) -> String {
     let name = usize::try_from(priority).ok().and_then(|place| NAMES.get(place));
     name.map_or_else(|| priority.to_string(), |name| format!("{priority} {name}"))
 }
@@ -52,9 +52,9 @@ mod tests {
         }
         for (number, name) in (0..).zip(NAMES) {
             assert_eq!(parse(name, 9), Ok(Priority(number)));
-            assert_eq!(shown(number.into()), format!("{number} {name}"));
+            assert_eq!(display(number.into()), format!("{number} {name}"));
         }
-        assert_eq!(shown(10), "10");
+        assert_eq!(display(10), "10");
     }
 
     #[test]

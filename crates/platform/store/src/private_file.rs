@@ -6,14 +6,16 @@ use std::io;
 use std::path::Path;
 
 /// Returns the context to which a file's encryption is bound: the file name without its directory.
-fn place(path: &Path) -> String {
+fn encryption_context(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Writes a file atomically, encrypted if this process has an encryption key. After a crash, either the old or the new
 /// file exists in full.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    AtomicFile::new(path, Durability::SyncFileAndDirectory).mode(0o600).write(encryption::sealed(&place(path), bytes))
+    AtomicFile::new(path, Durability::SyncFileAndDirectory)
+        .mode(0o600)
+        .write(encryption::encrypt(&encryption_context(path), bytes))
 }
 
 /// Reads and decrypts a file. Returns `None` if the file does not exist.
@@ -22,7 +24,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Returns an error if the file cannot be read, or is encrypted with a key that this process does not have.
 pub fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match std::fs::read(path) {
-        Ok(bytes) => encryption::opened(&place(path), bytes).map(Some).map_err(io::Error::other),
+        Ok(bytes) => encryption::decrypt(&encryption_context(path), bytes).map(Some).map_err(io::Error::other),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -32,9 +34,9 @@ pub fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
 ///
 /// # Errors
 /// Returns an error if [`read_bytes`] fails or the file cannot be written.
-pub fn seal_anew(path: &Path) -> io::Result<()> {
+pub fn reencrypt(path: &Path) -> io::Result<()> {
     match read_bytes(path)? {
-        Some(bytes) if encryption::is_on() => write(path, &bytes),
+        Some(bytes) if encryption::is_enabled() => write(path, &bytes),
         _ => Ok(()),
     }
 }

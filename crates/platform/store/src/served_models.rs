@@ -38,7 +38,7 @@ pub struct UpstreamModel {
 
 /// Returns whether an API format needs no configured price. Loopback responses are free, and marketplace suppliers set
 /// their own prices.
-fn has_price_of_its_own(dialect: Dialect) -> bool {
+fn is_self_priced(dialect: Dialect) -> bool {
     matches!(dialect, Dialect::Loopback | Dialect::Marketplace)
 }
 
@@ -49,7 +49,7 @@ impl ServedModel {
             let targets = pool.targets(label);
             let mut upstreams = Vec::new();
             let may_differ = targets.len() > 1 && targets.iter().any(|target| target.location().is_known());
-            for target in targets.iter().filter(|target| !has_price_of_its_own(target.dialect)) {
+            for target in targets.iter().filter(|target| !is_self_priced(target.dialect)) {
                 let url = Url::parse(&target.base_url).ok();
                 let host = url.and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
                 // The provider's own model names do not have the provider prefix.
@@ -101,21 +101,21 @@ impl ServedModel {
 
     /// Returns whether `name` equals the model's name or matches its pattern.
     pub fn serves(&self, name: &str) -> bool {
-        fits(&self.model, name)
+        matches_pattern(&self.model, name)
     }
 
     /// Returns whether `name` is the price name of one of the model's targets.
     pub fn has_target(&self, name: &str) -> bool {
-        self.upstreams.iter().any(|upstream| upstream.priced_as.as_ref().is_some_and(|own| fits(own, name)))
+        self.upstreams.iter().any(|upstream| upstream.priced_as.as_ref().is_some_and(|own| matches_pattern(own, name)))
     }
 
     /// Returns whether `name` is the model's name at one of its upstreams.
-    pub fn is_called(&self, name: &str) -> bool {
-        self.upstreams.iter().any(|upstream| upstream.model.as_ref().is_some_and(|model| fits(model, name)))
+    pub fn has_upstream_name(&self, name: &str) -> bool {
+        self.upstreams.iter().any(|upstream| upstream.model.as_ref().is_some_and(|model| matches_pattern(model, name)))
     }
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,
         Some((head, tail)) => name.len() >= head.len() + tail.len() && name.starts_with(head) && name.ends_with(tail),

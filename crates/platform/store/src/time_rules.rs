@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The pool limits that a schedule can set, named as in the pool's configuration table.
-const OF_POOLS: [&str; 9] = [
+const POOL_LIMIT_NAMES: [&str; 9] = [
     "max_rps",
     "max_rpm",
     "burst_requests",
@@ -47,11 +47,11 @@ pub enum Subject {
 
 /// The configured pools and targets that schedules can refer to.
 #[derive(Clone, Debug, Default)]
-pub struct Places(BTreeMap<String, Place>);
+pub struct RuleSubjects(BTreeMap<String, SubjectKind>);
 
 /// The type of object that a label refers to, which determines its valid settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum SubjectKind {
     Pool,
     /// One of a pool's targets, and whether the target has its own limits.
     Target {
@@ -60,14 +60,14 @@ enum Place {
 }
 
 /// A validation error in a schedule: the path of the invalid field, and a message.
-type Wrong = (String, String);
+type RuleError = (String, String);
 
 /// Validates the schedules in a configuration and returns all problems.
 pub fn check(config: &Config) -> Vec<Problem> {
-    let places = Places::of(config);
+    let places = RuleSubjects::from_config(config);
     let mut found = Vec::new();
     for (name, rule) in &config.time_rules {
-        let table = format!("time_rules.{}", gateway_config::quoted(name));
+        let table = format!("time_rules.{}", gateway_config::quote(name));
         if let Err(problem) = check_name(name) {
             found.push(Problem::new(table.clone(), problem));
         }
@@ -94,10 +94,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Returns every validation error in the schedule.
-pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &Places) -> Result<Settings, Vec<Wrong>> {
+pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &RuleSubjects) -> Result<Settings, Vec<RuleError>> {
     let mut wrong = Vec::new();
     let zone = if rule.time_zone.is_empty() { zone } else { &rule.time_zone };
-    if let Err((part, problem)) = Hours::of(&rule.days, &rule.from, &rule.to, zone) {
+    if let Err((part, problem)) = Hours::parse(&rule.days, &rule.from, &rule.to, zone) {
         wrong.push((part.to_owned(), problem));
     }
     if rule.set.is_empty() {
@@ -119,22 +119,22 @@ pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &Places) -> Res
     if wrong.is_empty() { Ok(sets) } else { Err(wrong) }
 }
 
-impl Places {
+impl RuleSubjects {
     /// Collects the pools and targets of a configuration.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         let mut places = BTreeMap::new();
         for (label, pool) in config.pools() {
-            places.insert(label.to_owned(), Place::Pool);
+            places.insert(label.to_owned(), SubjectKind::Pool);
             for target in &pool.targets {
                 let is_limited = target.own_pool(label).is_some();
-                places.insert(format!("{label}@{}", target.name), Place::Target { is_limited });
+                places.insert(format!("{label}@{}", target.name), SubjectKind::Target { is_limited });
             }
         }
         Self(places)
     }
 }
 
-fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedValue>), Wrong> {
+fn setting(line: &TimedSetting, places: &RuleSubjects) -> Result<(Subject, Vec<TimedValue>), RuleError> {
     let at = |key: &str, problem: &str| (key.to_owned(), problem.to_owned());
     let Some(of) = line.get("of").and_then(Value::as_str) else {
         return Err(at("of", "must be a model name, MODEL@TARGET, key:NAME, user:NAME, team:NAME or tier:NAME"));
@@ -143,7 +143,7 @@ fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedVa
         return Err(at("of", "the entry must set at least one limit, weight or priority"));
     }
     if let Some(place) = places.0.get(of) {
-        return Ok((Subject::Pool(of.into()), of_pool(line, *place)?));
+        return Ok((Subject::Pool(of.into()), parse_pool_values(line, *place)?));
     }
     let kind = |name: &str| match name {
         "key" => Some(ScopeKind::Key),
@@ -156,12 +156,12 @@ fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedVa
             let names = || Tier::ALL.map(Tier::as_str).join(", ");
             let tier =
                 Tier::parse(name).ok_or_else(|| ("of".to_owned(), format!("the tier must be one of {}", names())))?;
-            known(line, &["priority"])?;
+            check_known_keys(line, &["priority"])?;
             Ok((Subject::Tier(tier), priority(line)?.into_iter().collect()))
         }
         Some((scope, name)) if kind(scope).is_some() && !name.is_empty() => {
             let kind = kind(scope).unwrap_or(ScopeKind::Key);
-            Ok((Subject::Tenant(kind, name.to_owned()), of_tenant(line, kind)?))
+            Ok((Subject::Tenant(kind, name.to_owned()), parse_tenant_values(line, kind)?))
         }
         _ => {
             let near = nearest(of, places.0.keys().map(String::as_str));
@@ -171,52 +171,52 @@ fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedVa
     }
 }
 
-fn of_pool(line: &TimedSetting, place: Place) -> Result<Vec<TimedValue>, Wrong> {
-    let is_target = place != Place::Pool;
-    let names: Vec<&str> = OF_POOLS.into_iter().chain(is_target.then_some("weight")).collect();
-    known(line, &names)?;
+fn parse_pool_values(line: &TimedSetting, place: SubjectKind) -> Result<Vec<TimedValue>, RuleError> {
+    let is_target = place != SubjectKind::Pool;
+    let names: Vec<&str> = POOL_LIMIT_NAMES.into_iter().chain(is_target.then_some("weight")).collect();
+    check_known_keys(line, &names)?;
     let mut values = BTreeMap::new();
-    for name in OF_POOLS {
+    for name in POOL_LIMIT_NAMES {
         if let Some(value) = line.get(name) {
-            values.insert(name, whole(name, value, crate::identity::LIMIT_MAX)?);
+            values.insert(name, parse_integer(name, value, crate::identity::LIMIT_MAX)?);
         }
     }
-    if let (Some(name), Place::Target { is_limited: false }) = (values.keys().next(), place) {
+    if let (Some(name), SubjectKind::Target { is_limited: false }) = (values.keys().next(), place) {
         let problem = "this target has no limits to change; set limits on the target in the configuration first";
         return Err(((*name).to_owned(), problem.to_owned()));
     }
     let limits = gateway_config::pool_limits(&values)?;
     let has = |names: &[&str]| names.iter().any(|name| values.contains_key(name));
     let mut set = Vec::new();
-    set.extend(has(&OF_POOLS[..3]).then_some(TimedValue::Requests(limits.requests)));
-    set.extend(has(&OF_POOLS[3..6]).then_some(TimedValue::Tokens(limits.tokens)));
-    set.extend(has(&OF_POOLS[6..7]).then_some(TimedValue::Concurrent(limits.concurrent)));
-    set.extend(has(&OF_POOLS[7..8]).then_some(TimedValue::InputTokens(limits.input_tokens)));
-    set.extend(has(&OF_POOLS[8..]).then_some(TimedValue::OutputTokens(limits.output_tokens)));
+    set.extend(has(&POOL_LIMIT_NAMES[..3]).then_some(TimedValue::Requests(limits.requests)));
+    set.extend(has(&POOL_LIMIT_NAMES[3..6]).then_some(TimedValue::Tokens(limits.tokens)));
+    set.extend(has(&POOL_LIMIT_NAMES[6..7]).then_some(TimedValue::Concurrent(limits.concurrent)));
+    set.extend(has(&POOL_LIMIT_NAMES[7..8]).then_some(TimedValue::InputTokens(limits.input_tokens)));
+    set.extend(has(&POOL_LIMIT_NAMES[8..]).then_some(TimedValue::OutputTokens(limits.output_tokens)));
     if let Some(weight) = line.get("weight") {
         let wrong = || ("weight".to_owned(), format!("must be between 1 and {WEIGHT_MAX}"));
-        let weight = whole("weight", weight, WEIGHT_MAX).ok().filter(|weight| *weight > 0).ok_or_else(wrong)?;
+        let weight = parse_integer("weight", weight, WEIGHT_MAX).ok().filter(|weight| *weight > 0).ok_or_else(wrong)?;
         set.push(TimedValue::Weight(u32::try_from(weight).map_err(|_| wrong())?));
     }
     Ok(set)
 }
 
-fn of_tenant(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<TimedValue>, Wrong> {
-    let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| row.by_time().is_some()).collect();
-    let dollars: Vec<Option<String>> = rows.iter().map(|row| row.in_dollars()).collect();
+fn parse_tenant_values(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<TimedValue>, RuleError> {
+    let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| row.timed_kind().is_some()).collect();
+    let dollars: Vec<Option<String>> = rows.iter().map(|row| row.usd_name()).collect();
     let names = rows.iter().map(|row| row.name).chain(dollars.iter().flatten().map(String::as_str));
     let names: Vec<&str> = names.chain((kind == ScopeKind::Key).then_some("priority")).collect();
-    if let Some(row) = LIMITS.iter().find(|row| row.by_time().is_none() && line.contains_key(row.name)) {
+    if let Some(row) = LIMITS.iter().find(|row| row.timed_kind().is_none() && line.contains_key(row.name)) {
         return Err((
             row.name.to_owned(),
             "is fixed when a session starts and cannot be changed by a schedule".to_owned(),
         ));
     }
-    known(line, &names)?;
+    check_known_keys(line, &names)?;
     let mut change = LimitsChange::default();
     for (row, in_dollars) in rows.into_iter().zip(&dollars) {
         if let Some(value) = line.get(row.name) {
-            change.set(row.name, Some(whole(row.name, value, crate::identity::LIMIT_MAX)?));
+            change.set(row.name, Some(parse_integer(row.name, value, crate::identity::LIMIT_MAX)?));
         }
         if let Some((name, value)) = in_dollars.as_ref().and_then(|name| Some((name, line.get(name)?))) {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -225,24 +225,25 @@ fn of_tenant(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<TimedValue>, Wr
             change.set(row.name, Some(nano.ok_or_else(wrong)?));
         }
     }
-    let limits = change.over(Limits::default());
+    let limits = change.apply_to(Limits::default());
     if let Err(StoreError::Invalid { field, problem }) = limits.check() {
         return Err((field.to_owned(), problem));
     }
     let limits = limits.tenant(Scope { kind, id: [0; 16] }, 0);
-    let mut set: Vec<TimedValue> = change.by_time().into_iter().filter_map(|kind| kind.of_tenant(&limits)).collect();
+    let mut set: Vec<TimedValue> =
+        change.timed_kinds().into_iter().filter_map(|kind| kind.tenant_value(&limits)).collect();
     set.extend(priority(line)?);
     Ok(set)
 }
 
-fn priority(line: &TimedSetting) -> Result<Option<TimedValue>, Wrong> {
+fn priority(line: &TimedSetting) -> Result<Option<TimedValue>, RuleError> {
     let Some(value) = line.get("priority") else { return Ok(None) };
-    let priority = whole("priority", value, PRIORITY_MAX)?;
+    let priority = parse_integer("priority", value, PRIORITY_MAX)?;
     Ok(u8::try_from(priority).ok().map(TimedValue::Priority))
 }
 
 /// Rejects an entry that has a key outside `names`, and suggests the closest valid key.
-fn known(line: &TimedSetting, names: &[&str]) -> Result<(), Wrong> {
+fn check_known_keys(line: &TimedSetting, names: &[&str]) -> Result<(), RuleError> {
     let names: BTreeSet<&str> = names.iter().copied().collect();
     let Some(unknown) = line.keys().find(|key| *key != "of" && !names.contains(key.as_str())) else { return Ok(()) };
     let near = nearest(unknown, names.iter().copied());
@@ -253,7 +254,7 @@ fn known(line: &TimedSetting, names: &[&str]) -> Result<(), Wrong> {
     Err((unknown.clone(), format!("unknown key{near}")))
 }
 
-fn whole(name: &str, value: &Value, most: u64) -> Result<u64, Wrong> {
+fn parse_integer(name: &str, value: &Value, most: u64) -> Result<u64, RuleError> {
     let number = value.as_u64().filter(|number| *number <= most);
     number.ok_or_else(|| (name.to_owned(), format!("must be a whole number from 0 to {most}")))
 }
@@ -293,7 +294,7 @@ mod tests {
             { "of": "key:batch", "tpm": 600, "budget_usd": 2.5, "priority": 2 },
             { "of": "tier:external", "priority": 4 },
         ]);
-        let read = read(&rule(set), "UTC", &Places::of(&config())).unwrap();
+        let read = read(&rule(set), "UTC", &RuleSubjects::from_config(&config())).unwrap();
         let rate = |units, burst| Some(BucketLimit { rate: Rate::per_min(units), burst });
         let expected = vec![
             (Subject::Pool("gpt-4.1".into()), vec![TimedValue::Requests(rate(600, 10)), TimedValue::Concurrent(None)]),
@@ -302,7 +303,7 @@ mod tests {
                 Subject::Tenant(ScopeKind::Key, "batch".into()),
                 vec![
                     TimedValue::Tokens(rate(600, 600)),
-                    TimedValue::Quota(QuotaWindow::Month.money(), Some(2_500_000_000)),
+                    TimedValue::Quota(QuotaWindow::Month.budget(), Some(2_500_000_000)),
                     TimedValue::Priority(2),
                 ],
             ),

@@ -2,38 +2,39 @@
 //!
 //! Source: `resources/messages/batches.py` and `types/messages/message_batch.py` in Anthropic's Python SDK.
 
-use crate::api_request::{Asked, list, reply};
+use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::content::{self, Writer};
 use crate::input::InputReader;
-use crate::shared::{DAY_US, database_fails, now};
+use crate::shared::{DAY_US, database_error, now};
 use crate::{create, files};
 use axum::body::Body;
 use dialects::{Route, Wire};
-use engine::body::large;
+use engine::body::stream_large_body;
 use engine::error::Error;
 use futures_util::TryStreamExt;
 use http::Response;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use store::batches::{Batch, Dialect, Ending, File, Page, Terms};
-use store::format::moment;
+use store::batches::{Batch, BatchParams, Dialect, EndReason, File, Page};
+use store::format::rfc3339;
 
 const ENDPOINT: &str = "/v1/messages";
 
-pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
+pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
     let shared = &asked.shared;
     let unparsed = Arc::new(AtomicUsize::new(0));
-    let chunks = large(&shared.app.bodies, File::BYTES_MAX as usize, (&asked.head.headers, body), unparsed.clone())?;
+    let chunks =
+        stream_large_body(&shared.app.bodies, File::BYTES_MAX as usize, (&asked.head.headers, body), unparsed.clone())?;
     let endpoint = ENDPOINT.to_owned();
     let window = "24h".to_owned();
-    let terms = Terms { endpoint, window, results_kept_us: shared.retention_us(), ..Terms::default() };
-    let batch = create::begin(asked, Dialect::Anthropic, &Route::of(Wire::Anthropic), terms, DAY_US).await?;
+    let terms = BatchParams { endpoint, window, results_kept_us: shared.retention_us(), ..BatchParams::default() };
+    let batch = create::prepare(asked, Dialect::Anthropic, &Route::from_wire(Wire::Anthropic), terms, DAY_US).await?;
     let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.bodies.bytes_max);
-    let mut writer = Writer::begin(shared, asked.owner, asked.caller.key_id).await?;
+    let mut writer = Writer::create(shared, asked.owner, asked.caller.key_id).await?;
     let mut chunks = Box::pin(chunks);
-    let mut buffer = shared.app.bodies.memory.arriving(asked.caller.key_id);
-    while !reader.is_over()
+    let mut buffer = shared.app.bodies.memory.buffer_reservation(asked.caller.key_id);
+    while !reader.is_stopped()
         && let Some(chunk) = chunks.try_next().await?
     {
         unparsed.store(0, Ordering::Relaxed);
@@ -41,84 +42,84 @@ pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, 
         reader = create::feed(reader, chunk).await?;
         buffer.fill_to(reader.buffered_bytes())?;
     }
-    let input = create::checked(asked, reader).await?;
+    let input = create::validate_input(asked, reader).await?;
     if let Some(problem) = input.problems.first() {
         let which = problem.line.map(|line| format!("requests.{}: ", line - 1)).unwrap_or_default();
         return Err(Error::invalid("requests", format!("{which}{}", problem.message)));
     }
     writer.flush().await?;
-    writer.file.purpose = files::MESSAGES.to_owned();
-    shared.store.complete_file(&writer.file).await.map_err(database_fails)?;
+    writer.file.purpose = files::MESSAGES_PURPOSE.to_owned();
+    shared.store.complete_file(&writer.file).await.map_err(database_error)?;
     // If the writer is dropped here, its file is purged as soon as no batch reads it.
     let batch = create::complete(asked, batch, writer.file.id, input).await?;
-    writer.keep();
-    Ok(reply(&shown(&batch)))
+    writer.persist();
+    Ok(json_reply(&to_json(&batch)))
 }
 
-pub(crate) async fn all(asked: &Asked) -> Result<Response<Body>, Error> {
+pub(crate) async fn list_batches(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
     let is_ascending = asked.parameter("before_id").is_some();
-    let page = asked.page(if is_ascending { "before_id" } else { "after_id" }, Batch::id_of, [20, 1_000])?;
+    let page = asked.page(if is_ascending { "before_id" } else { "after_id" }, Batch::parse_id, [20, 1_000])?;
     let page = Page { is_ascending, ..page };
     let found = asked.shared.store.batches(Some((asked.owner, Dialect::Anthropic)), page, now()).await;
-    Ok(list(found.map_err(database_fails)?.iter().map(shown).collect(), page, is_ascending))
+    Ok(list_response(found.map_err(database_error)?.iter().map(to_json).collect(), page, is_ascending))
 }
 
-pub(crate) async fn one(asked: &Asked) -> Result<Response<Body>, Error> {
-    Ok(reply(&shown(&asked.batch(Dialect::Anthropic).await?)))
+pub(crate) async fn retrieve(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&asked.load_batch(Dialect::Anthropic).await?)))
 }
 
-pub(crate) async fn cancel(asked: &Asked) -> Result<Response<Body>, Error> {
-    Ok(reply(&shown(&asked.cancel(Dialect::Anthropic).await?)))
+pub(crate) async fn cancel(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&asked.cancel(Dialect::Anthropic).await?)))
 }
 
-pub(crate) async fn results(asked: &Asked) -> Result<Response<Body>, Error> {
-    let file = ended(asked).await?.progress.output_file.unwrap_or_default();
-    let file = asked.shared.store.file(asked.owner, file, now()).await.map_err(database_fails)?;
+pub(crate) async fn results(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let file = load_finished(asked).await?.progress.output_file.unwrap_or_default();
+    let file = asked.shared.store.file(asked.owner, file, now()).await.map_err(database_error)?;
     let file = file.ok_or_else(|| Error::UnknownObject { what: "batch", id: asked.id.clone() })?;
-    content::reply(&asked.shared.pieces, &file).await
+    content::download_response(&asked.shared.pieces, &file).await
 }
 
-pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
-    let batch = ended(asked).await?;
+pub(crate) async fn delete(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let batch = load_finished(asked).await?;
     let store = &asked.shared.store;
     for file in batch.progress.output_file.into_iter().chain([batch.input_file]) {
-        store.expire_file(file).await.map_err(database_fails)?;
+        store.expire_file(file).await.map_err(database_error)?;
     }
-    store.remove(batch.id).await.map_err(database_fails)?;
+    store.remove(batch.id).await.map_err(database_error)?;
     asked.shared.sweep.notify_one();
-    Ok(reply(&json!({ "id": batch.name(), "message_batch_id": batch.name(), "type": "message_batch_deleted" })))
+    Ok(json_reply(&json!({ "id": batch.name(), "message_batch_id": batch.name(), "type": "message_batch_deleted" })))
 }
 
-async fn ended(asked: &Asked) -> Result<Batch, Error> {
-    let batch = Some(asked.batch(Dialect::Anthropic).await?).filter(|batch| batch.progress.ended_at.is_some());
+async fn load_finished(asked: &BatchApiRequest) -> Result<Batch, Error> {
+    let batch = Some(asked.load_batch(Dialect::Anthropic).await?).filter(|batch| batch.progress.ended_at.is_some());
     let message = "This batch is still in progress. Wait for it to finish, or cancel it.".to_owned();
     batch.ok_or(Error::Invalid { message, param: None })
 }
 
-fn shown(batch: &Batch) -> Value {
+fn to_json(batch: &Batch) -> Value {
     let progress = &batch.progress;
     let totals = &batch.progress.totals;
     let why = progress.ending.map(|(why, _)| why);
     let has_ended = progress.ended_at.is_some();
     let rest = batch.terms.lines.saturating_sub(totals.done());
-    let rest_as = |this: Ending| if has_ended && why == Some(this) { rest } else { 0 };
-    let cancelled_at = progress.ending.filter(|(why, _)| *why == Ending::Cancelled).map(|(_, at)| moment(at));
+    let rest_as = |this: EndReason| if has_ended && why == Some(this) { rest } else { 0 };
+    let cancelled_at = progress.ending.filter(|(why, _)| *why == EndReason::Cancelled).map(|(_, at)| rfc3339(at));
     let status = match (has_ended, why) {
         (true, _) => "ended",
-        (false, Some(Ending::Cancelled)) => "canceling",
+        (false, Some(EndReason::Cancelled)) => "canceling",
         (false, _) => "in_progress",
     };
     json!({
         "id": batch.name(), "type": "message_batch", "processing_status": status,
-        "created_at": moment(batch.created_at), "expires_at": moment(batch.terms.expires_at),
-        "ended_at": progress.ended_at.map(moment), "cancel_initiated_at": cancelled_at, "archived_at": null,
+        "created_at": rfc3339(batch.created_at), "expires_at": rfc3339(batch.terms.expires_at),
+        "ended_at": progress.ended_at.map(rfc3339), "cancel_initiated_at": cancelled_at, "archived_at": null,
         // The URL is relative because a gateway behind a proxy does not know its own host. The SDKs resolve it against
         // their base URL.
         "results_url": has_ended.then(|| format!("{ENDPOINT}/batches/{}/results", batch.name())),
         "request_counts": {
             "processing": if has_ended { 0 } else { rest }, "succeeded": totals.answered,
-            "errored": totals.failed + rest_as(Ending::Failed),
-            "canceled": rest_as(Ending::Cancelled), "expired": rest_as(Ending::Expired),
+            "errored": totals.failed + rest_as(EndReason::Failed),
+            "canceled": rest_as(EndReason::Cancelled), "expired": rest_as(EndReason::Expired),
         },
         "tokligence": batch.details(),
     })

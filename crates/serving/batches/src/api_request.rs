@@ -1,6 +1,6 @@
 //! An authenticated request to a file or batch route, and the parsing and response code that these routes share.
 
-use crate::shared::{Shared, database_fails, now};
+use crate::shared::{BatchContext, database_error, now};
 use axum::body::Body;
 use engine::error::Error;
 use http::header::CONTENT_TYPE;
@@ -9,11 +9,11 @@ use http::{HeaderValue, Response};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
-use store::batches::{Batch, Dialect, Ending, Id, Page};
+use store::batches::{Batch, Dialect, EndReason, Id, Page};
 use store::identity::{Caller, RouteGroup};
 
-pub(crate) struct Asked {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct BatchApiRequest {
+    pub(crate) shared: Arc<BatchContext>,
     pub(crate) caller: Arc<Caller>,
     /// The owner whose files and batches the request can access.
     pub(crate) owner: Id,
@@ -22,8 +22,8 @@ pub(crate) struct Asked {
     pub(crate) id: String,
 }
 
-impl Asked {
-    pub(crate) fn new(shared: Arc<Shared>, caller: Arc<Caller>, head: Parts, id: String) -> Result<Self, Error> {
+impl BatchApiRequest {
+    pub(crate) fn new(shared: Arc<BatchContext>, caller: Arc<Caller>, head: Parts, id: String) -> Result<Self, Error> {
         if ![RouteGroup::Chat, RouteGroup::Embeddings, RouteGroup::Images]
             .into_iter()
             .any(|group| caller.scopes.allows(group))
@@ -31,7 +31,7 @@ impl Asked {
             return Err(Error::RouteNotAllowed { group: RouteGroup::Chat.as_str() });
         }
         // End users who share an API key must not see each other's files and batches.
-        let owner = caller.people_by().and(caller.user).map_or(caller.key_id, |person| {
+        let owner = caller.end_user_source().and(caller.user).map_or(caller.key_id, |person| {
             let hash = Sha256::new().chain_update(caller.key_id).chain_update(person).finalize();
             std::array::from_fn(|at| hash[at])
         });
@@ -62,30 +62,34 @@ impl Asked {
     }
 
     /// Loads the batch whose ID is in the request path. Another owner's batch is reported as not found.
-    pub(crate) async fn batch(&self, dialect: Dialect) -> Result<Batch, Error> {
+    pub(crate) async fn load_batch(&self, dialect: Dialect) -> Result<Batch, Error> {
         let unknown = || Error::UnknownObject { what: "batch", id: self.id.clone() };
-        let id = Batch::id_of(&self.id).ok_or_else(unknown)?;
-        let batch = self.shared.store.batch(id, now()).await.map_err(database_fails)?;
+        let id = Batch::parse_id(&self.id).ok_or_else(unknown)?;
+        let batch = self.shared.store.batch(id, now()).await.map_err(database_error)?;
         batch.filter(|batch| batch.owner == self.owner && batch.dialect == dialect).ok_or_else(unknown)
     }
 
     /// Cancels the batch, so that no more of its lines start. A finished batch is not changed.
     pub(crate) async fn cancel(&self, dialect: Dialect) -> Result<Batch, Error> {
-        let batch = self.batch(dialect).await?;
-        let changed = self.shared.store.change(batch.id, |progress| _ = progress.close(Ending::Cancelled, now())).await;
+        let batch = self.load_batch(dialect).await?;
+        let changed = self
+            .shared
+            .store
+            .update_progress(batch.id, |progress| _ = progress.close(EndReason::Cancelled, now()))
+            .await;
         self.shared.pieces.news.notify_one();
-        Ok(changed.map_err(database_fails)?.unwrap_or(batch))
+        Ok(changed.map_err(database_error)?.unwrap_or(batch))
     }
 
     /// Rejects a new file if the API key has reached its storage limit or the cluster upgrade has not been finalized.
-    pub(crate) async fn check_room(&self) -> Result<(), Error> {
-        let Shared { app, config, store, .. } = &*self.shared;
+    pub(crate) async fn check_storage_limit(&self) -> Result<(), Error> {
+        let BatchContext { app, config, store, .. } = &*self.shared;
         if !app.admission.has_release(3) {
             return Err(Error::BatchesUnavailable {
                 why: "an administrator must first finalize the cluster upgrade with `gateway cluster upgrade finalize`",
             });
         }
-        if store.bytes_of_key(self.caller.key_id, now()).await.map_err(database_fails)?
+        if store.bytes_used_by(self.caller.key_id, now()).await.map_err(database_error)?
             < config.max_key_mb.saturating_mul(1 << 20)
         {
             return Ok(());
@@ -99,19 +103,19 @@ impl Asked {
     }
 }
 
-pub(crate) fn reply(body: &Value) -> Response<Body> {
+pub(crate) fn json_reply(body: &Value) -> Response<Body> {
     let mut response = Response::new(Body::from(body.to_string()));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
 /// Builds the response for one page of a list, in the format that OpenAI and Anthropic share.
-pub(crate) fn list(mut found: Vec<Value>, page: Page, is_turned: bool) -> Response<Body> {
+pub(crate) fn list_response(mut found: Vec<Value>, page: Page, is_turned: bool) -> Response<Body> {
     let has_more = found.len() as u64 == page.most;
     found.truncate(found.len() - usize::from(has_more));
     if is_turned {
         found.reverse();
     }
     let [first, last] = [found.first(), found.last()].map(|one| one.map(|one| one["id"].clone()));
-    reply(&json!({ "object": "list", "data": found, "first_id": first, "last_id": last, "has_more": has_more }))
+    json_reply(&json!({ "object": "list", "data": found, "first_id": first, "last_id": last, "has_more": has_more }))
 }

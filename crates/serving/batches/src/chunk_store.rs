@@ -10,7 +10,7 @@ use engine::error::Error;
 use engine::upstream::Bucket;
 use futures_util::future::join_all;
 use gateway_config::encryption;
-use peers::Question;
+use peers::PeerRequest;
 use raft::group::Participant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use store::batches::Id;
 use tokio::sync::Notify;
 
 /// The size of every piece except the last piece of a file.
-pub(crate) const PIECE: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// The format version of a piece.
 const VERSION: u8 = 1;
@@ -28,7 +28,7 @@ const VERSION: u8 = 1;
 pub(crate) type Listing = BTreeMap<Id, BTreeSet<u64>>;
 
 #[derive(Debug)]
-pub(crate) struct Pieces {
+pub(crate) struct ChunkStore {
     disk: Disk,
     group: Participant,
     bucket: Option<Bucket>,
@@ -38,7 +38,7 @@ pub(crate) struct Pieces {
     pub(crate) news: Notify,
 }
 
-impl Pieces {
+impl ChunkStore {
     pub(crate) fn new(folder: PathBuf, group: Participant, bucket: Option<Bucket>) -> Self {
         Self { disk: Disk(folder), group, bucket, source: AtomicU64::new(0), news: Notify::new() }
     }
@@ -47,10 +47,10 @@ impl Pieces {
     pub(crate) async fn put(&self, file: Id, number: u64, data: &[u8], partner: &mut u64) -> Result<(), Error> {
         let packed = pack(file, number, data);
         if let Some(bucket) = &self.bucket {
-            return bucket.put(&name(file, number), packed).await.map_err(|why| bucket_fails(&why));
+            return bucket.put(&chunk_name(file, number), packed).await.map_err(|why| bucket_error(&why));
         }
         let (own, is_copied) = tokio::join!(self.disk.write(file, number, packed.clone()), async {
-            self.others(file, *partner).is_empty() || self.copy(file, number, &packed, partner).await
+            self.peer_order(file, *partner).is_empty() || self.copy(file, number, &packed, partner).await
         });
         own.map_err(|cause| {
             tracing::error!(%cause, "failed to write a batch file");
@@ -69,13 +69,15 @@ impl Pieces {
             return Ok(piece);
         }
         if let Some(bucket) = &self.bucket {
-            let found = bucket.get(&name(file, number)).await.map_err(|why| bucket_fails(&why))?;
+            let found = bucket.get(&chunk_name(file, number)).await.map_err(|why| bucket_error(&why))?;
             if let Some(piece) = found.and_then(|packed| opened(packed.into())) {
                 return Ok(piece);
             }
         }
-        for node in self.others(file, self.source.load(Ordering::Relaxed)) {
-            if let Some(piece) = self.ask(node, Question::Get(file, number), Vec::new()).await.and_then(opened) {
+        for node in self.peer_order(file, self.source.load(Ordering::Relaxed)) {
+            if let Some(piece) =
+                self.query_peer(node, PeerRequest::Get(file, number), Vec::new()).await.and_then(opened)
+            {
                 self.source.store(node, Ordering::Relaxed);
                 return Ok(piece);
             }
@@ -87,48 +89,50 @@ impl Pieces {
     /// cleanup.
     pub(crate) async fn purge(&self, file: Id, bytes: Option<u64>) -> Result<(), Error> {
         if let Some(bucket) = &self.bucket {
-            let mut count = bytes.map_or(0, |bytes| bytes.div_ceil(PIECE as u64));
-            while bytes.is_none() && bucket.get(&name(file, count)).await.map_err(|why| bucket_fails(&why))?.is_some() {
+            let mut count = bytes.map_or(0, |bytes| bytes.div_ceil(CHUNK_BYTES as u64));
+            while bytes.is_none()
+                && bucket.get(&chunk_name(file, count)).await.map_err(|why| bucket_error(&why))?.is_some()
+            {
                 count += 1;
             }
             // Delete in reverse order, so that an interrupted purge can find the remaining pieces.
             for number in (0..count).rev() {
-                bucket.delete(&name(file, number)).await.map_err(|why| bucket_fails(&why))?;
+                bucket.delete(&chunk_name(file, number)).await.map_err(|why| bucket_error(&why))?;
             }
         }
-        self.remove_here(file).await;
-        self.ask_all(Question::Remove(file)).await;
+        self.remove_local(file).await;
+        self.query_peers(PeerRequest::Remove(file)).await;
         Ok(())
     }
 
-    pub(crate) async fn remove_here(&self, file: Id) {
+    pub(crate) async fn remove_local(&self, file: Id) {
         if let Err(cause) = self.disk.remove(file).await {
             tracing::warn!(%cause, "failed to delete an expired batch file");
         }
     }
 
     /// Returns the files of which this node has any pieces.
-    pub(crate) async fn files_here(&self) -> Vec<Id> {
+    pub(crate) async fn local_files(&self) -> Vec<Id> {
         self.disk.files().await.unwrap_or_default()
     }
 
     /// Notifies all nodes that a batch has been created or has to stop.
     pub(crate) async fn announce(&self) {
         self.news.notify_one();
-        self.ask_all(Question::Look).await;
+        self.query_peers(PeerRequest::Look).await;
     }
 
     /// Returns the other nodes that respond.
-    pub(crate) async fn present(&self) -> BTreeSet<u64> {
-        self.ask_all(Question::Present).await.into_keys().collect()
+    pub(crate) async fn reachable_peers(&self) -> BTreeSet<u64> {
+        self.query_peers(PeerRequest::Present).await.into_keys().collect()
     }
 
     /// Copies each local piece that no responding node has to another node. Returns whether all pieces now have a
     /// second copy.
-    pub(crate) async fn mend(&self) -> bool {
+    pub(crate) async fn repair_copies(&self) -> bool {
         let Ok(own) = self.disk.listing().await else { return false };
         let theirs: Vec<Listing> =
-            self.ask_all(Question::List).await.values().map(|said| peers::listing(said)).collect();
+            self.query_peers(PeerRequest::List).await.values().map(|said| peers::parse_listing(said)).collect();
         let mut partner = 0;
         let mut is_whole = true;
         for (file, numbers) in own {
@@ -143,8 +147,8 @@ impl Pieces {
     }
 
     async fn copy(&self, file: Id, number: u64, packed: &[u8], partner: &mut u64) -> bool {
-        for node in self.others(file, *partner) {
-            if self.ask(node, Question::Put(file, number), packed.to_vec()).await.is_some() {
+        for node in self.peer_order(file, *partner) {
+            if self.query_peer(node, PeerRequest::Put(file, number), packed.to_vec()).await.is_some() {
                 *partner = node;
                 return true;
             }
@@ -153,7 +157,7 @@ impl Pieces {
     }
 
     /// Returns the other cluster members, starting with `first`. The order of the rest depends on the file.
-    fn others(&self, file: Id, first: u64) -> Vec<u64> {
+    fn peer_order(&self, file: Id, first: u64) -> Vec<u64> {
         let own = self.group.identity().node_id;
         let mut others: Vec<u64> =
             self.group.members().iter().map(|member| member.id).filter(|&id| id != own).collect();
@@ -163,19 +167,20 @@ impl Pieces {
         others
     }
 
-    async fn ask_all(&self, question: Question) -> BTreeMap<u64, Vec<u8>> {
-        let others = self.others(Id::default(), 0).into_iter();
-        let answers = others.map(|node| async move { Some((node, self.ask(node, question, Vec::new()).await?)) });
+    async fn query_peers(&self, question: PeerRequest) -> BTreeMap<u64, Vec<u8>> {
+        let others = self.peer_order(Id::default(), 0).into_iter();
+        let answers =
+            others.map(|node| async move { Some((node, self.query_peer(node, question, Vec::new()).await?)) });
         join_all(answers).await.into_iter().flatten().collect()
     }
 }
 
-fn bucket_fails(why: &str) -> Error {
+fn bucket_error(why: &str) -> Error {
     tracing::error!(why, "a request to the S3 bucket (batches.s3_url) failed");
     Error::BatchesUnavailable { why: "the storage bucket returned an error (see the gateway's log)" }
 }
 
-fn name(file: Id, number: u64) -> String {
+fn chunk_name(file: Id, number: u64) -> String {
     format!("{}/{number}", hex::encode(file))
 }
 
@@ -183,11 +188,11 @@ fn name(file: Id, number: u64) -> String {
 /// encrypted if the node has an encryption key.
 fn pack(file: Id, number: u64, data: &[u8]) -> Bytes {
     let checked = [&[VERSION][..], &crc32fast::hash(data).to_le_bytes(), data].concat();
-    encryption::sealed(&name(file, number), &checked).into()
+    encryption::encrypt(&chunk_name(file, number), &checked).into()
 }
 
 fn unpack(file: Id, number: u64, packed: Vec<u8>) -> Option<Bytes> {
-    let checked = Bytes::from(encryption::opened(&name(file, number), packed).ok()?);
+    let checked = Bytes::from(encryption::decrypt(&chunk_name(file, number), packed).ok()?);
     let (&[version, ref crc @ ..], data) = checked.split_first_chunk::<5>()?;
     (version == VERSION && crc32fast::hash(data) == u32::from_le_bytes(*crc)).then(|| checked.slice(5..))
 }

@@ -1,7 +1,7 @@
 //! Writes file contents, and reads them either completely or one line at a time.
 
-use crate::chunk_store::{PIECE, Pieces};
-use crate::shared::{DAY_US, Shared, database_fails, now};
+use crate::chunk_store::{CHUNK_BYTES, ChunkStore};
+use crate::shared::{BatchContext, DAY_US, database_error, now};
 use axum::body::Body;
 use bytes::Bytes;
 use engine::error::Error;
@@ -15,11 +15,11 @@ use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
 /// The number of pieces that a [`Reader`] caches.
-const KEPT: usize = 3;
+const CACHED_CHUNKS: usize = 3;
 
 /// A file that is being written. Dropping the writer causes the file to be purged.
 pub(crate) struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<BatchContext>,
     /// The metadata of the file. Its size is the number of bytes added so far.
     pub(crate) file: File,
     pending: Vec<u8>,
@@ -29,21 +29,21 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) async fn begin(shared: &Arc<Shared>, owner: Id, key_id: Id) -> Result<Self, Error> {
+    pub(crate) async fn create(shared: &Arc<BatchContext>, owner: Id, key_id: Id) -> Result<Self, Error> {
         let id = shared.app.ids.next().0;
         let created_at = now();
         let file = File { id, owner, key_id, created_at, expires_at: created_at + DAY_US, ..File::default() };
-        shared.store.begin_file(&file).await.map_err(database_fails)?;
+        shared.store.register_file(&file).await.map_err(database_error)?;
         Ok(Self { shared: shared.clone(), file, pending: Vec::new(), pieces: 0, partner: 0, is_kept: false })
     }
 
     pub(crate) async fn add(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
         self.file.bytes += bytes.len() as u64;
         while !bytes.is_empty() {
-            let (fitting, rest) = bytes.split_at(bytes.len().min(PIECE - self.pending.len()));
+            let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES - self.pending.len()));
             self.pending.extend_from_slice(fitting);
             bytes = rest;
-            if self.pending.len() == PIECE {
+            if self.pending.len() == CHUNK_BYTES {
                 self.flush().await?;
             }
         }
@@ -62,7 +62,7 @@ impl Writer {
 
     /// Keeps the file, and leaves it to the caller to complete the database row. An incomplete file expires after a
     /// day.
-    pub(crate) fn keep(mut self) -> File {
+    pub(crate) fn persist(mut self) -> File {
         self.is_kept = true;
         self.file.clone()
     }
@@ -84,10 +84,10 @@ impl Drop for Writer {
 /// Returns a response that streams a whole file.
 ///
 /// The first piece is read in advance, so that an unreadable file produces an error instead of a truncated response.
-pub(crate) async fn reply(pieces: &Arc<Pieces>, file: &File) -> Result<Response<Body>, Error> {
+pub(crate) async fn download_response(pieces: &Arc<ChunkStore>, file: &File) -> Result<Response<Body>, Error> {
     let pieces = pieces.clone();
     let id = file.id;
-    let count = file.bytes.div_ceil(PIECE as u64);
+    let count = file.bytes.div_ceil(CHUNK_BYTES as u64);
     let first = if count > 0 { pieces.get(id, 0).await? } else { Bytes::new() };
     let rest = stream::iter(1..count).then(move |number| {
         let pieces = pieces.clone();
@@ -104,13 +104,13 @@ pub(crate) async fn reply(pieces: &Arc<Pieces>, file: &File) -> Result<Response<
 /// A reader for byte ranges of one file that are close to each other.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    pieces: Arc<Pieces>,
+    pieces: Arc<ChunkStore>,
     file: Id,
     latest: Mutex<VecDeque<(u64, Bytes)>>,
 }
 
 impl Reader {
-    pub(crate) fn new(pieces: Arc<Pieces>, file: Id) -> Self {
+    pub(crate) fn new(pieces: Arc<ChunkStore>, file: Id) -> Self {
         Self { pieces, file, latest: Mutex::default() }
     }
 
@@ -121,14 +121,14 @@ impl Reader {
         let mut latest = self.latest.lock().await;
         while read.len() < length {
             let at = start + read.len() as u64;
-            let number = at / PIECE as u64;
-            let within = (at % PIECE as u64) as usize;
+            let number = at / CHUNK_BYTES as u64;
+            let within = (at % CHUNK_BYTES as u64) as usize;
             let piece = match latest.iter().find(|(known, _)| *known == number) {
                 Some((_, piece)) => piece.clone(),
                 None => {
                     let piece = self.pieces.get(self.file, number).await?;
                     latest.push_front((number, piece.clone()));
-                    latest.truncate(KEPT);
+                    latest.truncate(CACHED_CHUNKS);
                     piece
                 }
             };

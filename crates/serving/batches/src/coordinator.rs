@@ -4,34 +4,34 @@
 //! Every worker does the first two tasks, and the worker with the lowest number does the other two. It is harmless if
 //! two workers do them at the same time.
 
-use crate::forecast::{Limits, LineSize, Outlook};
-use crate::shared::{DAY_US, HOUR_US, database_fails, now};
-use crate::work::{LEASE, Work, tenants};
+use crate::forecast::{ForecastInput, Limits, LineSize};
+use crate::shared::{DAY_US, HOUR_US, database_error, now};
+use crate::work::{BatchWork, LEASE, tenants};
 use crate::{provider_batch, results};
 use engine::error::Error;
 use jobs::Job;
 use ledger::model::ScopeKind;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use store::batches::{Batch, Ending, HourOfUse, Problem, Progress};
+use store::batches::{Batch, EndReason, HourlyUsage, Problem, Progress};
 use tokio::time::Instant;
 
 /// The number of past weeks that a forecast uses.
-const WEEKS: u64 = 4;
+const HISTORY_WEEKS: u64 = 4;
 
-/// The window over which a batch's throughput is measured. Throughput is unknown until the samples span `PACE_FROM`.
-const PACE_OVER: Duration = Duration::from_secs(300);
-const PACE_FROM: Duration = Duration::from_secs(2);
+/// The window over which a batch's throughput is measured. Throughput is unknown until the samples span `THROUGHPUT_WINDOW_MIN`.
+const THROUGHPUT_WINDOW: Duration = Duration::from_secs(300);
+const THROUGHPUT_WINDOW_MIN: Duration = Duration::from_secs(2);
 
 /// The interval between forecast updates.
-const FORECAST_EVERY: Duration = Duration::from_secs(2);
+const FORECAST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The pause after a failure, which doubles up to its maximum. Each attempt to finalize rewrites the result files.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Default)]
-struct Tender {
+struct Coordinator {
     /// Each worker's heartbeat counter, and the time since which it has been unchanged.
     beats: BTreeMap<u64, (u64, Instant)>,
     looked: Option<Instant>,
@@ -39,23 +39,23 @@ struct Tender {
     done: VecDeque<(Instant, u64)>,
     forecast: Option<Instant>,
     /// The first hour of the history, and the interactive usage in past weeks.
-    history: Option<(u64, Vec<Vec<HourOfUse>>)>,
+    history: Option<(u64, Vec<Vec<HourlyUsage>>)>,
 }
 
 /// Checks the batch after each turn, and finalizes it once no line is running.
-pub(crate) async fn run(work: &Work) {
+pub(crate) async fn run(work: &BatchWork) {
     let jobs = work.shared.app.jobs();
     let checks = jobs.reporter(Job::new("batch-progress").uses_database());
     let finalization = jobs.reporter(Job::new("batch-finalization").uses_database());
-    let mut tender = Tender::default();
+    let mut tender = Coordinator::default();
     let mut turns = work.progress.subscribe();
     let mut pause = FIRST_RETRY;
     while turns.changed().await.is_ok() {
         let batch = Batch { progress: turns.borrow_and_update().clone(), ..work.batch.clone() };
         let mut outcome =
-            tender.look(work, &batch).await.map_err(|error| format!("cannot update {}: {error}", batch.name()));
+            tender.check_batch(work, &batch).await.map_err(|error| format!("cannot update {}: {error}", batch.name()));
         checks.report(&outcome);
-        if batch.progress.finalizing_at.is_none() || !is_first(work, &batch.progress) {
+        if batch.progress.finalizing_at.is_none() || !is_lead_worker(work, &batch.progress) {
             finalization.skip();
         } else if outcome.is_ok() {
             outcome = results::write(&work.shared, &batch)
@@ -73,22 +73,22 @@ pub(crate) async fn run(work: &Work) {
 }
 
 /// Returns whether this worker has the lowest number, and so does the work that is needed only once.
-fn is_first(work: &Work, progress: &Progress) -> bool {
+fn is_lead_worker(work: &BatchWork, progress: &Progress) -> bool {
     progress.workers.keys().next() == Some(&work.number)
 }
 
-impl Tender {
-    async fn look(&mut self, work: &Work, batch: &Batch) -> Result<(), Error> {
+impl Coordinator {
+    async fn check_batch(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
         let progress = &batch.progress;
-        self.find_dead(work, batch).await?;
-        self.note_pace(progress);
+        self.detect_dead_workers(work, batch).await?;
+        self.record_throughput(progress);
         if progress.finalizing_at.is_some() || progress.ending.is_some() {
             return Ok(());
         }
         if !progress.is_judged && batch.has_sample() {
-            judge(work, batch).await?;
+            check_budget(work, batch).await?;
         }
-        if is_first(work, progress) && self.forecast.is_none_or(|at| at.elapsed() >= FORECAST_EVERY) {
+        if is_lead_worker(work, progress) && self.forecast.is_none_or(|at| at.elapsed() >= FORECAST_INTERVAL) {
             self.forecast = Some(Instant::now());
             self.forecast(work, batch).await?;
         }
@@ -98,7 +98,7 @@ impl Tender {
     /// Declares a worker dead if it has taken no turn during a period in which this worker kept taking turns.
     ///
     /// This check compares no clocks across nodes, and a database outage cannot cause a worker to be declared dead.
-    async fn find_dead(&mut self, work: &Work, batch: &Batch) -> Result<(), Error> {
+    async fn detect_dead_workers(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
         let workers = &batch.progress.workers;
         let now = Instant::now();
         if self.looked.replace(now).is_none_or(|looked| now - looked > LEASE) {
@@ -113,52 +113,53 @@ impl Tender {
                     node = worker.node,
                     "a node is unresponsive; reassigning its batch requests to other nodes"
                 );
-                work.shared.store.lose(batch.id, number, beat).await.map_err(database_fails)?;
+                work.shared.store.mark_worker_dead(batch.id, number, beat).await.map_err(database_error)?;
             }
         }
         Ok(())
     }
 
-    fn note_pace(&mut self, progress: &Progress) {
+    fn record_throughput(&mut self, progress: &Progress) {
         if progress.paused.is_some() || progress.service_in_use().is_some() {
             self.done.clear();
         } else if self.done.back().is_none_or(|(at, _)| at.elapsed() >= Duration::from_secs(1)) {
             self.done.push_back((Instant::now(), progress.totals.done()));
-            self.done.retain(|(at, _)| at.elapsed() <= PACE_OVER);
+            self.done.retain(|(at, _)| at.elapsed() <= THROUGHPUT_WINDOW);
         }
     }
 
-    fn pace(&self) -> Option<f64> {
+    fn throughput(&self) -> Option<f64> {
         // Skip the first second, which includes the initial burst and no responses to slow lines.
         let mut samples = self.done.iter().skip(1).skip_while(|(_, done)| *done == 0);
         let (from, before) = *samples.next()?;
         let (to, after) = *samples.last()?;
-        (to - from >= PACE_FROM).then(|| after.saturating_sub(before) as f64 / (to - from).as_secs_f64())
+        (to - from >= THROUGHPUT_WINDOW_MIN).then(|| after.saturating_sub(before) as f64 / (to - from).as_secs_f64())
     }
 
-    async fn forecast(&mut self, work: &Work, batch: &Batch) -> Result<(), Error> {
+    async fn forecast(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
         let shared = &work.shared;
         let progress = &batch.progress;
-        let limits = Limits::of_model(&shared.app, &batch.model);
-        let pace = self.pace();
+        let limits = Limits::for_model(&shared.app, &batch.model);
+        let pace = self.throughput();
         let now = now();
         let (first_hour, weeks) = match &self.history {
             Some(history) => history,
             None => self.history.insert(history(work, now).await?),
         };
-        let outlook = Outlook {
+        let outlook = ForecastInput {
             now,
             rest: batch.terms.lines.saturating_sub(progress.totals.done()),
-            line: LineSize::of(batch),
-            at_once: limits.lines_at_once(&shared.config).saturating_mul(progress.workers.len() as u64),
+            line: LineSize::from_batch(batch),
+            at_once: limits.line_concurrency(&shared.config).saturating_mul(progress.workers.len() as u64),
             weeks: if limits.is_none() { &[] } else { weeks },
             first_hour: *first_hour,
-            of_caller: Limits::of_caller(work.state().tenants.as_deref().unwrap_or_default()),
+            of_caller: Limits::for_caller(work.state().tenants.as_deref().unwrap_or_default()),
             limits,
             pace,
         };
         let here = outlook.forecast();
-        let is_recalled = progress.service.is_some() && provider_batch::is_time_short(batch, now, here.latest - now);
+        let is_recalled =
+            progress.service.is_some() && provider_batch::should_recall_lines(batch, now, here.latest - now);
         let change = |progress: &mut Progress| {
             if is_recalled {
                 progress.is_recalled = true;
@@ -171,13 +172,13 @@ impl Tender {
                 progress.paused.is_none() && progress.service_in_use().is_none() && progress.ending.is_none();
             progress.forecast = (is_known && progress.ended_at.is_none()).then_some(here);
         };
-        shared.store.change(batch.id, change).await.map(drop).map_err(database_fails)
+        shared.store.update_progress(batch.id, change).await.map(drop).map_err(database_error)
     }
 }
 
 /// Loads the model's interactive usage during the hours of the completion window, for each past week in which the model
 /// had any requests.
-async fn history(work: &Work, now: u64) -> Result<(u64, Vec<Vec<HourOfUse>>), Error> {
+async fn history(work: &BatchWork, now: u64) -> Result<(u64, Vec<Vec<HourlyUsage>>), Error> {
     let app = &work.shared.app;
     let batch = &work.batch;
     let first_hour = now / HOUR_US;
@@ -190,9 +191,9 @@ async fn history(work: &Work, now: u64) -> Result<(u64, Vec<Vec<HourOfUse>>), Er
     }
     let hours = 24 * batch.terms.expires_at.saturating_sub(now).div_ceil(DAY_US).max(1);
     let mut weeks = Vec::new();
-    for week in 1..=WEEKS {
+    for week in 1..=HISTORY_WEEKS {
         let from = first_hour.saturating_sub(week * 7 * 24);
-        let used = work.shared.store.use_by_people(&names, from..from + hours).await.map_err(database_fails)?;
+        let used = work.shared.store.interactive_usage(&names, from..from + hours).await.map_err(database_error)?;
         if !used.is_empty() {
             weeks.push((from..from + hours).map(|hour| used.get(&hour).copied().unwrap_or_default()).collect());
         }
@@ -202,15 +203,16 @@ async fn history(work: &Work, now: u64) -> Result<(u64, Vec<Vec<HourOfUse>>), Er
 
 /// Fails a batch if the estimated cost of its remaining lines exceeds the budget that is available before its window
 /// ends.
-async fn judge(work: &Work, batch: &Batch) -> Result<(), Error> {
+async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
     let app = &work.shared.app;
     let caller = work.caller().await?;
     let now = now();
-    let session = app.admission.session_of_batch(&caller, batch).await?;
+    let session = app.admission.batch_session(&caller, batch).await?;
     let mut tenants = tenants(app, &caller, &batch.model).to_vec();
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
-    let money = app.admission.money_within(&tenants, Duration::from_micros(batch.terms.expires_at.saturating_sub(now)));
-    let short = money.zip(batch.cost_of_rest()).filter(|((_, money), rest)| rest > money);
+    let money =
+        app.admission.budget_within(&tenants, Duration::from_micros(batch.terms.expires_at.saturating_sub(now)));
+    let short = money.zip(batch.remaining_cost()).filter(|((_, money), rest)| rest > money);
     let problem = short.map(|((scope, money), rest)| {
         let totals = &batch.progress.totals;
         let whose = match scope.kind {
@@ -233,10 +235,10 @@ async fn judge(work: &Work, batch: &Batch) -> Result<(), Error> {
     let change = |progress: &mut Progress| {
         let is_first = !std::mem::replace(&mut progress.is_judged, true);
         if let Some(problem) = problem.filter(|_| is_first)
-            && progress.close(Ending::Failed, now)
+            && progress.close(EndReason::Failed, now)
         {
             progress.problems.push(problem);
         }
     };
-    work.shared.store.change(batch.id, change).await.map(drop).map_err(database_fails)
+    work.shared.store.update_progress(batch.id, change).await.map(drop).map_err(database_error)
 }

@@ -1,17 +1,17 @@
 //! Creates a batch from a parsed input file, in either API format. This includes the batch's session and the data that
 //! is kept from the creating request.
 
-use crate::api_request::Asked;
+use crate::api_request::BatchApiRequest;
 use crate::input::{Input, InputReader};
 use crate::provider_batch;
-use crate::shared::{beside, database_fails, now};
+use crate::shared::{database_error, now, run_blocking};
 use bytes::Bytes;
 use dialects::Route;
 use engine::envelope;
 use engine::error::Error;
-use engine::session_names::NamedSession;
+use engine::session_names::RequestedSession;
 use std::time::Duration;
-use store::batches::{Batch, Dialect, Ending, Id, Problem, Terms};
+use store::batches::{Batch, BatchParams, Dialect, EndReason, Id, Problem};
 use store::identity::{RouteGroup, TEAM_HEADER, read_tag};
 
 /// The maximum number of unfinished batches per API key.
@@ -21,19 +21,19 @@ const TAG_HEADER: &str = "x-tokligence-tag";
 
 /// The headers that are copied from the creating request to each line, in addition to the header that identifies the
 /// end user.
-const KEPT_HEADERS: [&str; 4] = [TEAM_HEADER, TAG_HEADER, "anthropic-version", "anthropic-beta"];
+const INHERITED_HEADERS: [&str; 4] = [TEAM_HEADER, TAG_HEADER, "anthropic-version", "anthropic-beta"];
 
 /// Validates the creating request and builds a batch from it, before the input file is read.
-pub(crate) async fn begin(
-    asked: &Asked,
+pub(crate) async fn prepare(
+    asked: &BatchApiRequest,
     dialect: Dialect,
     route: &Route,
-    terms: Terms,
+    terms: BatchParams,
     window_us: u64,
 ) -> Result<Batch, Error> {
     let caller = &asked.caller;
     let headers = &asked.head.headers;
-    let group = RouteGroup::of(route);
+    let group = RouteGroup::for_route(route);
     if !caller.scopes.allows(group) {
         return Err(Error::RouteNotAllowed { group: group.as_str() });
     }
@@ -44,19 +44,19 @@ pub(crate) async fn begin(
             "The X-Tokligence-Tag header must be short, printable UTF-8 text.",
         ));
     }
-    let Terms { parent_session, budget_nano_usd, tokens, .. } = NamedSession::of_batch(headers)?;
-    asked.check_room().await?;
-    if asked.shared.store.count_open(caller.key_id).await.map_err(database_fails)? >= OPEN_MAX {
+    let BatchParams { parent_session, budget_nano_usd, tokens, .. } = RequestedSession::read_batch_terms(headers)?;
+    asked.check_storage_limit().await?;
+    if asked.shared.store.count_open(caller.key_id).await.map_err(database_error)? >= OPEN_MAX {
         let problem = format!(
             "This API key already has {OPEN_MAX} batches in progress, and cannot start more. Wait for a batch to \
              finish, or cancel one."
         );
         return Err(Error::Rule { code: "batch_limit_reached", problem });
     }
-    let kept = KEPT_HEADERS.into_iter().chain(caller.people_by());
+    let kept = INHERITED_HEADERS.into_iter().chain(caller.end_user_source());
     let id = asked.shared.app.ids.next().0;
     let created_at = now();
-    let terms = Terms {
+    let terms = BatchParams {
         expires_at: created_at + window_us,
         headers: kept.filter_map(|name| Some((name.to_owned(), text(name)?))).collect(),
         budget_nano_usd,
@@ -70,7 +70,7 @@ pub(crate) async fn begin(
 
 /// Feeds the next piece of a file to `reader` on a blocking thread.
 pub(crate) async fn feed(mut reader: InputReader, piece: Bytes) -> Result<InputReader, Error> {
-    beside(move || {
+    run_blocking(move || {
         reader.feed(&piece);
         reader
     })
@@ -78,14 +78,14 @@ pub(crate) async fn feed(mut reader: InputReader, piece: Bytes) -> Result<InputR
 }
 
 /// Finishes parsing the input, and adds validation errors for models that the caller cannot use.
-pub(crate) async fn checked(asked: &Asked, reader: InputReader) -> Result<Input, Error> {
+pub(crate) async fn validate_input(asked: &BatchApiRequest, reader: InputReader) -> Result<Input, Error> {
     let app = &asked.shared.app;
-    let mut input = beside(move || reader.end()).await?;
+    let mut input = run_blocking(move || reader.finish()).await?;
     if input.models.keys().any(|model| app.pools.find(model).is_none()) {
         app.catch_up_models().await;
     }
     let refused = input.models.iter().filter_map(|(model, &line)| {
-        let failure = envelope::failure(&api::batches::find(app, &asked.caller, model).err()?);
+        let failure = envelope::failure(&api::batches::find_model(app, &asked.caller, model).err()?);
         let code = failure.code.unwrap_or_default();
         let param = Some("model".to_owned());
         Some(Problem { code, message: failure.message, line: Some(line), param })
@@ -95,20 +95,25 @@ pub(crate) async fn checked(asked: &Asked, reader: InputReader) -> Result<Input,
 }
 
 /// Stores the batch and notifies all nodes to start it. A batch whose input has validation errors is stored as failed.
-pub(crate) async fn complete(asked: &Asked, mut batch: Batch, file: Id, mut input: Input) -> Result<Batch, Error> {
+pub(crate) async fn complete(
+    asked: &BatchApiRequest,
+    mut batch: Batch,
+    file: Id,
+    mut input: Input,
+) -> Result<Batch, Error> {
     let shared = &asked.shared;
     (batch.input_file, batch.model) = (file, std::mem::take(&mut input.model));
     if !input.problems.is_empty() {
-        batch.progress.close(Ending::Failed, batch.created_at);
+        batch.progress.close(EndReason::Failed, batch.created_at);
         (batch.progress.problems, batch.progress.ended_at) = (input.problems, Some(batch.created_at));
         let kept_until = batch.created_at + shared.retention_us();
-        shared.store.create(&batch, &[], Some(kept_until)).await.map_err(database_fails)?;
+        shared.store.create(&batch, &[], Some(kept_until)).await.map_err(database_error)?;
         return Ok(batch);
     }
     (batch.terms.lines, batch.terms.bytes) =
         (input.lines.len() as u64, input.lines.iter().map(|line| line.bytes).sum());
     let admission = &shared.app.admission;
-    let session = admission.session_of_batch(&asked.caller, &batch).await?;
+    let session = admission.batch_session(&asked.caller, &batch).await?;
     if session.is_none() && batch.terms.budget_nano_usd.or(batch.terms.tokens).is_some() {
         let why = "Batches cannot have a budget because `scheduling.enabled` is false on this gateway. Remove the \
             budget and token limit headers.";
@@ -118,11 +123,11 @@ pub(crate) async fn complete(asked: &Asked, mut batch: Batch, file: Id, mut inpu
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
     batch.session = session.and_then(|session| Some(session.tenants.first()?.scope.id));
     batch.progress.is_judged =
-        batch.terms.budget_nano_usd.is_none() && admission.money_within(&tenants, Duration::ZERO).is_none();
+        batch.terms.budget_nano_usd.is_none() && admission.budget_within(&tenants, Duration::ZERO).is_none();
     if input.models.len() == 1 {
-        batch.progress.service = provider_batch::offer(shared, &asked.caller, &batch, &tenants);
+        batch.progress.service = provider_batch::eligible_target(shared, &asked.caller, &batch, &tenants);
     }
-    shared.store.create(&batch, &input.lines, None).await.map_err(database_fails)?;
+    shared.store.create(&batch, &input.lines, None).await.map_err(database_error)?;
     tracing::info!(batch = batch.name(), key = &*asked.caller.key_prefix, lines = batch.terms.lines, "batch started");
     let pieces = shared.pieces.clone();
     tokio::spawn(async move { pieces.announce().await });

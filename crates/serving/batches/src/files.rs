@@ -1,11 +1,11 @@
 //! Implements `/v1/files` for batch files. Source: `resources/files.py` and `types/file_object.py` in OpenAI's Python
 //! SDK 3.76.
 
-use crate::api_request::{Asked, list, reply};
+use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::content::{self, Writer};
-use crate::shared::{HOUR_US, SECOND_US, database_fails, now};
+use crate::shared::{HOUR_US, SECOND_US, database_error, now};
 use axum::body::Body;
-use engine::body::{broken_form, large};
+use engine::body::{multipart_error, stream_large_body};
 use engine::error::Error;
 use http::Response;
 use http::header::CONTENT_TYPE;
@@ -18,26 +18,26 @@ use store::batches::{File, Id, Page};
 use store::identity::parse_id;
 
 /// The purpose of a batch's input file. `OUTPUT` is the purpose of its result files.
-pub(crate) const INPUT: &str = "batch";
-pub(crate) const OUTPUT: &str = "batch_output";
+pub(crate) const INPUT_PURPOSE: &str = "batch";
+pub(crate) const OUTPUT_PURPOSE: &str = "batch_output";
 
 /// The purpose of the input and result files of an Anthropic batch. The `/v1/files` routes do not expose these files.
-pub(crate) const MESSAGES: &str = "messages";
+pub(crate) const MESSAGES_PURPOSE: &str = "messages";
 
 /// The maximum number of fields that are read from an upload form.
 const FIELDS_MAX: usize = 16;
 const FIELD_BYTES_MAX: usize = 1_024;
 const NAME_CHARS_MAX: usize = 255;
 
-pub(crate) fn name(id: Id) -> String {
+pub(crate) fn format_file_id(id: Id) -> String {
     format!("file-{}", hex::encode(id))
 }
 
-fn id_of(name: &str) -> Option<Id> {
+fn parse_file_id(name: &str) -> Option<Id> {
     parse_id(name.strip_prefix("file-")?)
 }
 
-pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
+pub(crate) async fn upload(asked: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
     let shared = &asked.shared;
     let headers = &asked.head.headers;
     let boundary = headers.get(CONTENT_TYPE).and_then(|said| multer::parse_boundary(said.to_str().ok()?).ok());
@@ -50,33 +50,34 @@ pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, 
     let boundary = boundary.ok_or_else(no_form)?;
     let unparsed = Arc::new(AtomicUsize::new(0));
     let too_large = || Error::BodyTooLarge { limit: File::BYTES_MAX as usize };
-    let chunks = large(&shared.app.bodies, File::BYTES_MAX as usize + (64 << 10), (headers, body), unparsed.clone());
+    let chunks =
+        stream_large_body(&shared.app.bodies, File::BYTES_MAX as usize + (64 << 10), (headers, body), unparsed.clone());
     let mut form = Multipart::new(
         chunks.map_err(|error| if matches!(error, Error::BodyTooLarge { .. }) { too_large() } else { error })?,
         boundary,
     );
-    asked.check_room().await?;
+    asked.check_storage_limit().await?;
     let mut writer = None;
     let mut fields = BTreeMap::new();
     for _ in 0..FIELDS_MAX {
-        let Some(mut field) = form.next_field().await.map_err(broken_form)? else { break };
+        let Some(mut field) = form.next_field().await.map_err(multipart_error)? else { break };
         let name = field.name().unwrap_or_default().to_owned();
         if name != "file" {
             let mut text = Vec::new();
-            while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
+            while let Some(chunk) = field.chunk().await.map_err(multipart_error)? {
                 text.extend(chunk.iter().take(FIELD_BYTES_MAX.saturating_sub(text.len())));
             }
             fields.insert(name, String::from_utf8_lossy(&text).trim().to_owned());
             // The SDKs send the purpose before the file, so a wrong purpose can be rejected early.
-            check_purpose(fields.get("purpose").map_or(INPUT, String::as_str))?;
+            check_purpose(fields.get("purpose").map_or(INPUT_PURPOSE, String::as_str))?;
             continue;
         }
         if writer.is_some() {
             return Err(no_form());
         }
-        let writer = writer.insert(Writer::begin(shared, asked.owner, asked.caller.key_id).await?);
+        let writer = writer.insert(Writer::create(shared, asked.owner, asked.caller.key_id).await?);
         writer.file.filename = field.file_name().unwrap_or("upload").chars().take(NAME_CHARS_MAX).collect();
-        while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
+        while let Some(chunk) = field.chunk().await.map_err(multipart_error)? {
             unparsed.store(0, Ordering::Relaxed);
             if writer.file.bytes + chunk.len() as u64 > File::BYTES_MAX {
                 return Err(too_large());
@@ -86,20 +87,24 @@ pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, 
     }
     let mut writer = writer.filter(|_| fields.contains_key("purpose")).ok_or_else(no_form)?;
     let seconds = fields.get("expires_after[seconds]").map(|seconds| seconds.parse().unwrap_or(0));
-    writer.file.expires_at = writer.file.created_at + kept_us(asked, "expires_after", seconds)?;
-    writer.file.purpose = INPUT.to_owned();
+    writer.file.expires_at = writer.file.created_at + file_retention_us(asked, "expires_after", seconds)?;
+    writer.file.purpose = INPUT_PURPOSE.to_owned();
     writer.flush().await?;
-    shared.store.complete_file(&writer.file).await.map_err(database_fails)?;
-    Ok(reply(&shown(&writer.keep())))
+    shared.store.complete_file(&writer.file).await.map_err(database_error)?;
+    Ok(json_reply(&to_json(&writer.persist())))
 }
 
 fn check_purpose(purpose: &str) -> Result<(), Error> {
     let other = || Error::invalid("purpose", "`purpose` must be `batch`. This gateway stores files only for batches.");
-    (purpose == INPUT).then_some(()).ok_or_else(other)
+    (purpose == INPUT_PURPOSE).then_some(()).ok_or_else(other)
 }
 
 /// Returns the retention time of a file, which is the client's requested `seconds` capped at the configured retention.
-pub(crate) fn kept_us(asked: &Asked, member: &'static str, seconds: Option<u64>) -> Result<u64, Error> {
+pub(crate) fn file_retention_us(
+    asked: &BatchApiRequest,
+    member: &'static str,
+    seconds: Option<u64>,
+) -> Result<u64, Error> {
     let wished = seconds.map_or(u64::MAX, |seconds| seconds.saturating_mul(SECOND_US));
     if wished < HOUR_US {
         return Err(Error::invalid(member, format!("`{member}.seconds` must be at least 3600.")));
@@ -107,41 +112,47 @@ pub(crate) fn kept_us(asked: &Asked, member: &'static str, seconds: Option<u64>)
     Ok(wished.min(asked.shared.retention_us()))
 }
 
-pub(crate) async fn all(asked: &Asked) -> Result<Response<Body>, Error> {
-    let page =
-        Page { is_ascending: asked.parameter("order") == Some("asc"), ..asked.page("after", id_of, [10_000; 2])? };
+pub(crate) async fn list_files(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let page = Page {
+        is_ascending: asked.parameter("order") == Some("asc"),
+        ..asked.page("after", parse_file_id, [10_000; 2])?
+    };
     let is_wanted =
         |purpose| if asked.parameter("purpose").is_none_or(|wanted| wanted == purpose) { purpose } else { "" };
-    let found = asked.shared.store.files(asked.owner, [INPUT, OUTPUT].map(is_wanted), page, now()).await;
-    Ok(list(found.map_err(database_fails)?.iter().map(shown).collect(), page, false))
+    let found =
+        asked.shared.store.files(asked.owner, [INPUT_PURPOSE, OUTPUT_PURPOSE].map(is_wanted), page, now()).await;
+    Ok(list_response(found.map_err(database_error)?.iter().map(to_json).collect(), page, false))
 }
 
-pub(crate) async fn one(asked: &Asked) -> Result<Response<Body>, Error> {
-    Ok(reply(&shown(&find(asked, &asked.id).await?)))
+pub(crate) async fn retrieve(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&find(asked, &asked.id).await?)))
 }
 
-pub(crate) async fn content(asked: &Asked) -> Result<Response<Body>, Error> {
-    content::reply(&asked.shared.pieces, &find(asked, &asked.id).await?).await
+pub(crate) async fn content(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    content::download_response(&asked.shared.pieces, &find(asked, &asked.id).await?).await
 }
 
 /// Deletes a file. A batch that is reading the file continues to run.
-pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
+pub(crate) async fn delete(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
     let file = find(asked, &asked.id).await?;
-    asked.shared.store.expire_file(file.id).await.map_err(database_fails)?;
+    asked.shared.store.expire_file(file.id).await.map_err(database_error)?;
     asked.shared.sweep.notify_one();
-    Ok(reply(&json!({ "id": name(file.id), "object": "file", "deleted": true })))
+    Ok(json_reply(&json!({ "id": format_file_id(file.id), "object": "file", "deleted": true })))
 }
 
 /// Loads one of the caller's files. Another owner's file is reported as not found.
-pub(crate) async fn find(asked: &Asked, name: &str) -> Result<File, Error> {
+pub(crate) async fn find(asked: &BatchApiRequest, name: &str) -> Result<File, Error> {
     let unknown = || Error::UnknownObject { what: "file", id: name.to_owned() };
-    let found = asked.shared.store.file(asked.owner, id_of(name).ok_or_else(unknown)?, now()).await;
-    found.map_err(database_fails)?.filter(|file| [INPUT, OUTPUT].contains(&&*file.purpose)).ok_or_else(unknown)
+    let found = asked.shared.store.file(asked.owner, parse_file_id(name).ok_or_else(unknown)?, now()).await;
+    found
+        .map_err(database_error)?
+        .filter(|file| [INPUT_PURPOSE, OUTPUT_PURPOSE].contains(&&*file.purpose))
+        .ok_or_else(unknown)
 }
 
-fn shown(file: &File) -> Value {
+fn to_json(file: &File) -> Value {
     json!({
-        "id": name(file.id), "object": "file", "bytes": file.bytes, "filename": file.filename, "purpose": file.purpose,
+        "id": format_file_id(file.id), "object": "file", "bytes": file.bytes, "filename": file.filename, "purpose": file.purpose,
         "created_at": file.created_at / SECOND_US, "expires_at": file.expires_at / SECOND_US,
         "status": "processed", "status_details": null,
     })

@@ -6,24 +6,24 @@
 use crate::shared::{DAY_US, HOUR_US, SECOND_US};
 use engine::App;
 use ledger::model::{BucketLimit, PoolLimits, TenantLimits};
-use store::batches::{Batch, Forecast, HourOfUse};
+use store::batches::{Batch, Forecast, HourlyUsage};
 
 /// The maximum time span of a forecast.
 const HORIZON_US: u64 = 14 * DAY_US;
 const STEP_US: u64 = HOUR_US / 4;
 
 /// The minimum fraction of the capacity that is assumed to be free in any hour.
-const LEAST_FREE: f64 = 0.01;
+const FREE_FRACTION_MIN: f64 = 0.01;
 
 /// The assumed number of bytes per token. This and the next two defaults apply until a line has succeeded.
-const BYTES_OF_TOKEN: f64 = 4.0;
-const GUESSED_OUTPUT: f64 = 256.0;
-const GUESSED_SECONDS: f64 = 5.0;
+const BYTES_PER_TOKEN: f64 = 4.0;
+const DEFAULT_OUTPUT_TOKENS: f64 = 256.0;
+const DEFAULT_LINE_SECONDS: f64 = 5.0;
 
-/// The half-life of today's deviation from past weeks, in hours. `FADES_H` is the most likely value, and `FADES_SOON_H`
+/// The half-life of today's deviation from past weeks, in hours. `HALF_LIFE_H` is the most likely value, and `HALF_LIFE_H_MIN`
 /// is the lowest.
-const FADES_H: f64 = 3.0;
-const FADES_SOON_H: f64 = 1.0;
+const HALF_LIFE_H: f64 = 3.0;
+const HALF_LIFE_H_MIN: f64 = 1.0;
 
 /// The per-second rate limits in the order that the ledger uses, followed by the concurrency limit. A missing limit is
 /// infinite.
@@ -34,25 +34,25 @@ impl Limits {
     const NONE: Self = Self([f64::INFINITY; 5]);
 
     /// Returns the limits of a model's pool, or the combined limits of its targets or replicas if those are lower.
-    pub(crate) fn of_model(app: &App, model: &str) -> Self {
+    pub(crate) fn for_model(app: &App, model: &str) -> Self {
         let Some(found) = app.pools.find(model) else { return Self::NONE };
-        let of = |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::of(&limits));
+        let of = |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::from_pool_limits(&limits));
         let of_targets = found.pool.targets.iter().map(|target| target.own_pool.as_deref().map_or(Self::NONE, of));
-        let together = of_targets.reduce(|sum, one| sum.with(one, |sum, one| sum + one)).unwrap_or(Self::NONE);
+        let together = of_targets.reduce(|sum, one| sum.combine(one, |sum, one| sum + one)).unwrap_or(Self::NONE);
         let slots = found.pool.replicas.as_ref().map(|_| app.replicas.slots(&found.pool.label).max(1));
-        let of_replicas = Self::of(&PoolLimits { concurrent: slots, ..PoolLimits::default() });
-        of(&found.pool.label).with(together, f64::min).with(of_replicas, f64::min)
+        let of_replicas = Self::from_pool_limits(&PoolLimits { concurrent: slots, ..PoolLimits::default() });
+        of(&found.pool.label).combine(together, f64::min).combine(of_replicas, f64::min)
     }
 
     /// Returns the lowest rate and concurrency limits among a caller's tenants.
-    pub(crate) fn of_caller(tenants: &[TenantLimits]) -> Self {
+    pub(crate) fn for_caller(tenants: &[TenantLimits]) -> Self {
         let of = |&TenantLimits { tokens, requests, concurrent, .. }: &TenantLimits| {
-            Self::of(&PoolLimits { tokens, requests, concurrent, ..PoolLimits::default() })
+            Self::from_pool_limits(&PoolLimits { tokens, requests, concurrent, ..PoolLimits::default() })
         };
-        tenants.iter().map(of).fold(Self::NONE, |least, one| least.with(one, f64::min))
+        tenants.iter().map(of).fold(Self::NONE, |least, one| least.combine(one, f64::min))
     }
 
-    fn of(limits: &PoolLimits) -> Self {
+    fn from_pool_limits(limits: &PoolLimits) -> Self {
         let each_second = |limit: Option<BucketLimit>| {
             limit.map_or(f64::INFINITY, |limit| limit.rate.units as f64 * SECOND_US as f64 / limit.rate.per_us as f64)
         };
@@ -60,7 +60,7 @@ impl Limits {
         Self([tokens, requests, input, output, limits.concurrent.map_or(f64::INFINITY, |most| most as f64)])
     }
 
-    fn with(self, other: Self, both: impl Fn(f64, f64) -> f64) -> Self {
+    fn combine(self, other: Self, both: impl Fn(f64, f64) -> f64) -> Self {
         Self(std::array::from_fn(|kind| both(self.0[kind], other.0[kind])))
     }
 
@@ -69,7 +69,7 @@ impl Limits {
     }
 
     /// Returns the maximum number of lines that one node runs concurrently.
-    pub(crate) fn lines_at_once(self, config: &gateway_config::Batches) -> u64 {
+    pub(crate) fn line_concurrency(self, config: &gateway_config::Batches) -> u64 {
         if self.is_none() { config.max_concurrent_without_limits } else { config.max_concurrent }
     }
 }
@@ -84,7 +84,7 @@ pub(crate) struct LineSize {
 }
 
 impl LineSize {
-    pub(crate) fn of(batch: &Batch) -> Self {
+    pub(crate) fn from_batch(batch: &Batch) -> Self {
         let totals = &batch.progress.totals;
         let terms = &batch.terms;
         let bytes =
@@ -93,9 +93,9 @@ impl LineSize {
         let here = totals.answered.saturating_sub(totals.served) as f64;
         if here == 0.0 {
             return Self {
-                input: bytes / BYTES_OF_TOKEN,
-                output: GUESSED_OUTPUT,
-                seconds: GUESSED_SECONDS,
+                input: bytes / BYTES_PER_TOKEN,
+                output: DEFAULT_OUTPUT_TOKENS,
+                seconds: DEFAULT_LINE_SECONDS,
                 is_guess: true,
             };
         }
@@ -110,7 +110,7 @@ impl LineSize {
 
 /// The inputs of a forecast.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outlook<'a> {
+pub(crate) struct ForecastInput<'a> {
     pub(crate) now: u64,
     /// The number of lines without a result.
     pub(crate) rest: u64,
@@ -121,23 +121,23 @@ pub(crate) struct Outlook<'a> {
     /// The number of lines that the whole cluster runs concurrently.
     pub(crate) at_once: u64,
     /// The interactive usage in each past week, per hour starting at `first_hour`. Each series repeats after its end.
-    pub(crate) weeks: &'a [Vec<HourOfUse>],
+    pub(crate) weeks: &'a [Vec<HourlyUsage>],
     pub(crate) first_hour: u64,
     /// The recent throughput in lines per second.
     pub(crate) pace: Option<f64>,
 }
 
-impl Outlook<'_> {
+impl ForecastInput<'_> {
     pub(crate) fn forecast(&self) -> Forecast {
         let nobody = [Vec::new()];
         let weeks = if self.weeks.is_empty() { &nobody[..] } else { self.weeks };
         // Without history, assume that the current throughput continues.
-        let fades = if self.weeks.is_empty() { f64::INFINITY } else { FADES_H };
-        let mut likely: Vec<u64> = weeks.iter().map(|week| self.takes_us(week, fades)).collect();
+        let fades = if self.weeks.is_empty() { f64::INFINITY } else { HALF_LIFE_H };
+        let mut likely: Vec<u64> = weeks.iter().map(|week| self.remaining_us(week, fades)).collect();
         likely.sort_unstable();
         let likely = (likely[likely.len() / 2] + likely[(likely.len() - 1) / 2]) / 2;
-        let soon = if self.limits.is_none() { f64::INFINITY } else { FADES_SOON_H };
-        let all = weeks.iter().flat_map(|week| [soon, f64::INFINITY].map(|fades| self.takes_us(week, fades)));
+        let soon = if self.limits.is_none() { f64::INFINITY } else { HALF_LIFE_H_MIN };
+        let all = weeks.iter().flat_map(|week| [soon, f64::INFINITY].map(|fades| self.remaining_us(week, fades)));
         let (least, most) = all.fold((likely, likely), |(least, most), one| (least.min(one), most.max(one)));
         let spread = if self.line.is_guess { 2.0 } else { 1.2 };
         let at = |us: f64| self.now + (us as u64).min(HORIZON_US);
@@ -152,15 +152,15 @@ impl Outlook<'_> {
     }
 
     /// Returns the time that the remaining lines take if interactive traffic is the same as in `week`.
-    fn takes_us(&self, week: &[HourOfUse], fades_h: f64) -> u64 {
-        let all = self.free(HourOfUse::default()).max(f64::MIN_POSITIVE);
+    fn remaining_us(&self, week: &[HourlyUsage], fades_h: f64) -> u64 {
+        let all = self.spare_line_rate(HourlyUsage::default()).max(f64::MIN_POSITIVE);
         let free_at = |at: u64| {
             let hour = usize::try_from((at / HOUR_US).saturating_sub(self.first_hour)).unwrap_or(0);
             let used = hour.checked_rem(week.len()).map(|hour| week[hour]).unwrap_or_default();
-            self.free(used).max(all * LEAST_FREE)
+            self.spare_line_rate(used).max(all * FREE_FRACTION_MIN)
         };
         let pace = self.pace.filter(|_| !self.line.is_guess);
-        let correction = pace.map_or(1.0, |pace| if pace > 0.0 { pace / free_at(self.now) } else { LEAST_FREE });
+        let correction = pace.map_or(1.0, |pace| if pace > 0.0 { pace / free_at(self.now) } else { FREE_FRACTION_MIN });
         let mut rest = self.rest as f64;
         let mut gone = 0;
         while gone < HORIZON_US {
@@ -177,7 +177,7 @@ impl Outlook<'_> {
     }
 
     /// Returns the number of lines per second that fit alongside one hour's interactive usage.
-    fn free(&self, used: HourOfUse) -> f64 {
+    fn spare_line_rate(&self, used: HourlyUsage) -> f64 {
         let LineSize { input, output, seconds, .. } = self.line;
         let [calls, read, written] =
             [used.calls, used.input_tokens, used.output_tokens].map(|sum| sum as f64 / 3_600.0);
@@ -198,20 +198,29 @@ mod tests {
     use super::*;
 
     /// Returns the forecast in hours for `rest` lines at ten requests per second, starting at midnight.
-    fn hours(rest: u64, weeks: &[Vec<HourOfUse>], pace: Option<f64>) -> [f64; 3] {
+    fn hours(rest: u64, weeks: &[Vec<HourlyUsage>], pace: Option<f64>) -> [f64; 3] {
         let mut limits = Limits::NONE;
         limits.0[1] = 10.0;
         let line = LineSize { input: 10.0, output: 10.0, seconds: 1.0, is_guess: false };
-        let end =
-            Outlook { now: 0, rest, line, limits, of_caller: Limits::NONE, at_once: 100, weeks, first_hour: 0, pace }
-                .forecast();
+        let end = ForecastInput {
+            now: 0,
+            rest,
+            line,
+            limits,
+            of_caller: Limits::NONE,
+            at_once: 100,
+            weeks,
+            first_hour: 0,
+            pace,
+        }
+        .forecast();
         [end.earliest, end.likely, end.latest].map(|at| (at as f64 / HOUR_US as f64 * 10.0).round() / 10.0)
     }
 
     /// Returns a day with `each_second` interactive requests per second in the first two hours, and none afterward.
-    fn busy(each_second: u64) -> Vec<HourOfUse> {
+    fn busy(each_second: u64) -> Vec<HourlyUsage> {
         (0..24)
-            .map(|hour| HourOfUse { calls: if hour < 2 { each_second * 3_600 } else { 0 }, ..HourOfUse::default() })
+            .map(|hour| HourlyUsage { calls: if hour < 2 { each_second * 3_600 } else { 0 }, ..HourlyUsage::default() })
             .collect()
     }
 

@@ -2,9 +2,9 @@
 //!
 //! This module performs no I/O. The request pipeline decides whether a model accepts a line when the line runs.
 
-use dialects::endpoints::{Gives, KINDS, Sent, Unit};
+use dialects::endpoints::{KINDS, OutputKind, RequestEncoding, Unit};
 use dialects::{Route, Wire};
-use engine::error::short;
+use engine::error::truncate_input;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, HashSet};
@@ -17,25 +17,28 @@ const CUSTOM_ID_MAX: usize = 512;
 const PROBLEMS_MAX: usize = 100;
 
 /// The maximum number of bytes in a request list, excluding the requests themselves and whitespace.
-const AROUND_MAX: usize = 4 * LINES_MAX;
+const ENVELOPE_BYTES_MAX: usize = 4 * LINES_MAX;
 
 /// Returns the route for lines with this endpoint path, with or without the `/v1` prefix.
 pub(crate) fn route(endpoint: &str) -> Option<Route> {
     Some(match endpoint.strip_prefix("/v1").unwrap_or(endpoint) {
-        "/chat/completions" => Route::of(Wire::Chat),
-        "/responses" => Route::of(Wire::Responses),
-        "/embeddings" => Route::of(Wire::Embeddings),
-        "/messages" => Route::of(Wire::Anthropic),
+        "/chat/completions" => Route::from_wire(Wire::Chat),
+        "/responses" => Route::from_wire(Wire::Responses),
+        "/embeddings" => Route::from_wire(Wire::Embeddings),
+        "/messages" => Route::from_wire(Wire::Anthropic),
         // Only endpoints with JSON requests and responses can be used in a batch.
-        path => Route::of_kind(KINDS.into_iter().find(|kind| {
-            kind.path == path && kind.sent != Sent::Socket && kind.gives != Gives::Sound && kind.unit != Unit::Second
+        path => Route::from_kind(KINDS.into_iter().find(|kind| {
+            kind.path == path
+                && kind.sent != RequestEncoding::Socket
+                && kind.gives != OutputKind::Sound
+                && kind.unit != Unit::Second
         })?),
     })
 }
 
 /// A line of an input file in the format that clients write.
 #[derive(Deserialize)]
-struct Written<'a> {
+struct InputLine<'a> {
     custom_id: Option<String>,
     method: Option<String>,
     url: Option<String>,
@@ -44,8 +47,8 @@ struct Written<'a> {
 }
 
 /// Returns the request body in a line that has passed validation.
-pub(crate) fn request_in(line: &[u8]) -> Option<&[u8]> {
-    Some(serde_json::from_slice::<Written<'_>>(line).ok()?.body?.get().as_bytes())
+pub(crate) fn request_body(line: &[u8]) -> Option<&[u8]> {
+    Some(serde_json::from_slice::<InputLine<'_>>(line).ok()?.body?.get().as_bytes())
 }
 
 /// The parsed contents of an input file.
@@ -94,7 +97,7 @@ impl InputReader {
     }
 
     /// Returns whether parsing has stopped, so that the rest of the file cannot change the result.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.is_over
     }
 
@@ -107,7 +110,7 @@ impl InputReader {
     pub(crate) fn feed(&mut self, mut bytes: &[u8]) {
         if self.position == 0 {
             if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-                self.end_with(
+                self.stop_with_error(
                     "invalid_json_line",
                     "The file is encoded as UTF-16. Save it as UTF-8 and upload it again.".to_owned(),
                 );
@@ -117,8 +120,8 @@ impl InputReader {
         }
         while !bytes.is_empty() && !self.is_over {
             let (read, is_whole) = match self.dialect {
-                Dialect::Openai => self.of_line(bytes),
-                Dialect::Anthropic => self.of_list(bytes),
+                Dialect::Openai => self.consume_line(bytes),
+                Dialect::Anthropic => self.consume_list_item(bytes),
             };
             (bytes, self.position) = (&bytes[read..], self.position + read as u64);
             if self.line.len() > self.line_max {
@@ -126,14 +129,14 @@ impl InputReader {
                     "This request exceeds the limit of {} bytes (`http.max_body_bytes`).",
                     base::format::count(self.line_max as u64)
                 );
-                self.end_with("request_too_large", why);
+                self.stop_with_error("request_too_large", why);
             } else if is_whole {
                 self.end_line();
             }
         }
     }
 
-    pub(crate) fn end(mut self) -> Input {
+    pub(crate) fn finish(mut self) -> Input {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct List {
@@ -144,26 +147,26 @@ impl InputReader {
         } else if !self.is_over {
             let list = serde_json::from_slice::<List>(&self.list.around).ok();
             if list.is_none_or(|list| list.requests.len() as u64 != self.number - 1) {
-                self.end_with("invalid_request", NO_LIST.to_owned());
+                self.stop_with_error("invalid_request", INVALID_LIST_MESSAGE.to_owned());
             }
         }
         if self.input.lines.is_empty() && self.input.problems.is_empty() {
-            self.end_with("empty_file", "The batch contains no requests.".to_owned());
+            self.stop_with_error("empty_file", "The batch contains no requests.".to_owned());
         }
         self.input
     }
 
     /// Consumes the bytes that belong to the current line. Returns the number of bytes consumed and whether the line is
     /// complete.
-    fn of_line(&mut self, bytes: &[u8]) -> (usize, bool) {
+    fn consume_line(&mut self, bytes: &[u8]) -> (usize, bool) {
         let end = memchr::memchr(b'\n', bytes);
         self.line.extend_from_slice(&bytes[..end.unwrap_or(bytes.len())]);
         end.map_or((bytes.len(), false), |end| (end + 1, true))
     }
 
     /// Consumes the bytes up to the end of the next request in a list, where requests are the objects at the third
-    /// nesting level. Returns the same values as `of_line`.
-    fn of_list(&mut self, bytes: &[u8]) -> (usize, bool) {
+    /// nesting level. Returns the same values as `consume_line`.
+    fn consume_list_item(&mut self, bytes: &[u8]) -> (usize, bool) {
         for (at, &byte) in bytes.iter().enumerate() {
             let list = &mut self.list;
             if self.line.is_empty() && !list.is_in_text && byte == b'{' && list.depth == 2 {
@@ -186,8 +189,8 @@ impl InputReader {
             if !self.line.is_empty() && list.depth == 2 {
                 return (at + 1, true);
             }
-            if list.around.len() > AROUND_MAX {
-                self.end_with("invalid_request", NO_LIST.to_owned());
+            if list.around.len() > ENVELOPE_BYTES_MAX {
+                self.stop_with_error("invalid_request", INVALID_LIST_MESSAGE.to_owned());
                 break;
             }
         }
@@ -199,7 +202,7 @@ impl InputReader {
         if !line.trim_ascii().is_empty() {
             match self.check(&line) {
                 _ if self.input.lines.len() == LINES_MAX => {
-                    self.end_with(
+                    self.stop_with_error(
                         "too_many_tasks",
                         format!(
                             "A batch can contain at most {} requests. Split it into smaller batches.",
@@ -221,7 +224,7 @@ impl InputReader {
         (self.number, self.start) = (self.number + 1, self.position);
     }
 
-    fn end_with(&mut self, code: &str, message: String) {
+    fn stop_with_error(&mut self, code: &str, message: String) {
         let line = (code != "empty_file" && code != "invalid_request").then_some(self.number);
         self.input.problems.push(Problem { code: code.to_owned(), message, line, param: None });
         self.is_over = true;
@@ -239,12 +242,13 @@ impl InputReader {
         let member = if self.dialect == Dialect::Openai { "body" } else { "params" };
         let missing =
             |name| ("missing_required_parameter", Some(name), format!("Missing required parameter: '{name}'."));
-        let no_json =
-            |why: &str| ("invalid_json_line", None, format!("Each line must be a single JSON object: {}.", short(why)));
+        let no_json = |why: &str| {
+            ("invalid_json_line", None, format!("Each line must be a single JSON object: {}.", truncate_input(why)))
+        };
         if !line.trim_ascii_start().starts_with(b"{") {
             return Err(no_json("this line does not start with `{`"));
         }
-        let written: Written<'_> = serde_json::from_slice(line).map_err(|cause| no_json(&cause.to_string()))?;
+        let written: InputLine<'_> = serde_json::from_slice(line).map_err(|cause| no_json(&cause.to_string()))?;
         let custom_id = written.custom_id.filter(|id| !id.is_empty()).ok_or_else(|| missing("custom_id"))?;
         if custom_id.len() > CUSTOM_ID_MAX {
             return Err((
@@ -266,8 +270,8 @@ impl InputReader {
         }
         let body =
             written.body.map(RawValue::get).filter(|body| body.starts_with('{')).ok_or_else(|| missing(member))?;
-        let head: Head =
-            serde_json::from_str(body).map_err(|cause| ("invalid_request", Some(member), short(&cause.to_string())))?;
+        let head: Head = serde_json::from_str(body)
+            .map_err(|cause| ("invalid_request", Some(member), truncate_input(&cause.to_string())))?;
         if head.stream == Some(true) || head.background == Some(true) {
             return Err((
                 "invalid_request",
@@ -276,7 +280,7 @@ impl InputReader {
             ));
         }
         let by_default = || Some(route(&self.endpoint)?.kind?.default_model?.to_owned());
-        let model = short(&head.model.or_else(by_default).ok_or_else(|| missing("model"))?);
+        let model = truncate_input(&head.model.or_else(by_default).ok_or_else(|| missing("model"))?);
         let as_json = serde_json::Value::from(custom_id.as_str()).to_string();
         if !self.custom_ids.insert(custom_id) {
             return Err((
@@ -293,7 +297,8 @@ impl InputReader {
     }
 }
 
-const NO_LIST: &str = "The request body must be a JSON object whose only field is `requests`, an array of objects.";
+const INVALID_LIST_MESSAGE: &str =
+    "The request body must be a JSON object whose only field is `requests`, an array of objects.";
 
 #[cfg(test)]
 mod tests {
@@ -304,7 +309,7 @@ mod tests {
         let by = |length: usize| {
             let mut reader = InputReader::new(dialect, "/v1/chat/completions", 200);
             file.as_bytes().chunks(length).for_each(|piece| reader.feed(piece));
-            let input = reader.end();
+            let input = reader.finish();
             let text = |line: &NewLine| &file[line.start as usize..][..line.bytes as usize];
             let problems = input.problems.into_iter().map(|problem| (problem.code, problem.line));
             (input.lines.iter().map(text).collect::<Vec<_>>(), problems.collect::<Vec<_>>())
@@ -320,7 +325,7 @@ mod tests {
         let file = format!("\u{feff}{a}\r\n\n  \n{b}");
         let (lines, problems) = read(Dialect::Openai, &file);
         assert_eq!((lines.iter().map(|line| line.trim()).collect::<Vec<_>>(), problems), (vec![&*a, &*b], vec![]));
-        assert_eq!(request_in(lines[0].as_bytes()), Some(&br#"{"model":"m"}"#[..]));
+        assert_eq!(request_body(lines[0].as_bytes()), Some(&br#"{"model":"m"}"#[..]));
     }
 
     #[test]

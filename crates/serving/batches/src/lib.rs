@@ -30,14 +30,14 @@ use axum::Router;
 use engine::App;
 use gateway_config::Config;
 use raft::group::Participant;
-use shared::Shared;
+use shared::BatchContext;
 use std::path::Path;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// The batch subsystem of a node. Clones share the same state.
 #[derive(Clone, Debug)]
-pub struct Batches(Arc<Shared>);
+pub struct Batches(Arc<BatchContext>);
 
 impl Batches {
     /// Creates the subsystem, which stores files under the node's data directory and serves file requests from other
@@ -46,7 +46,7 @@ impl Batches {
     /// # Errors
     /// Returns an error if the configured bucket cannot be used.
     pub fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, String> {
-        Ok(Self(Arc::new(Shared::new(config, app, group, data_dir)?)))
+        Ok(Self(Arc::new(BatchContext::new(config, app, group, data_dir)?)))
     }
 
     /// Returns the client routes for files and batches.

@@ -1,15 +1,15 @@
 //! Runs one batch line through the request pipeline, retrying until it has a result. If a client would retry later, the
 //! line waits here instead.
 
-use crate::provider_batch::{self, CheckedPolicy, Service, ServiceResult};
-use crate::work::{Outcome, Slot, Stage, tenants};
+use crate::provider_batch::{self, BatchSubmitter, CheckedPolicy, ServiceResult};
+use crate::work::{LineSlot, Outcome, Stage, tenants};
 use crate::{input, results};
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::chat::{BilledAs, Usage};
-use dialects::{Pieces, Route};
-use engine::admission::{Refusal, Session};
-use engine::batch_line::{BatchLine, Booking};
+use dialects::chat::{BillingTier, Usage};
+use dialects::{Route, SegmentedBytes};
+use engine::admission::{Rejection, Session};
+use engine::batch_line::{BatchLine, RecordedUsage};
 use engine::envelope;
 use engine::error::Error;
 use engine::request_context::{Arrival, RequestContext};
@@ -31,17 +31,17 @@ use tokio::time::{Instant, sleep};
 /// failure becomes the result.
 const FAILURES_MAX: u32 = 3;
 
-/// The default delay before a retry, if the error specifies none. `AGAIN_MAX` is the maximum delay.
-const AGAIN: Duration = Duration::from_secs(2);
-const AGAIN_MAX: Duration = Duration::from_secs(30);
+/// The default delay before a retry, if the error specifies none. `RETRY_DELAY_MAX` is the maximum delay.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// The time without a leader after which a node leaves its lines to the other nodes for the duration `REST`.
-const CUT_OFF: Duration = Duration::from_secs(8);
-const REST: Duration = Duration::from_secs(3);
+/// The time without a leader after which a node leaves its lines to the other nodes for the duration `NO_LEADER_BACKOFF`.
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(8);
+const NO_LEADER_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The action to take after an attempt.
 #[derive(Debug, PartialEq, Eq)]
-enum Next {
+enum NextAction {
     /// Use the response as the result.
     Keep,
     /// Retry after this delay, with no limit on the number of retries.
@@ -54,11 +54,11 @@ enum Next {
     Pause(String),
 }
 
-pub(crate) async fn run(slot: Arc<Slot>, service: Arc<Service>) {
-    let tries = AssertUnwindSafe(until_result(&slot, &service)).catch_unwind();
+pub(crate) async fn run(slot: Arc<LineSlot>, service: Arc<BatchSubmitter>) {
+    let tries = AssertUnwindSafe(retry_until_result(&slot, &service)).catch_unwind();
     let outcome = tokio::select! {
         biased;
-        () = slot.leaves() => Some(Outcome::GivenBack),
+        () = slot.await_release() => Some(Outcome::GivenBack),
         outcome = tries => outcome.ok(),
     };
     let outcome = match outcome {
@@ -71,7 +71,7 @@ pub(crate) async fn run(slot: Arc<Slot>, service: Arc<Service>) {
     slot.end(outcome);
 }
 
-async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
+async fn retry_until_result(slot: &Arc<LineSlot>, service: &Arc<BatchSubmitter>) -> Outcome {
     let work = &slot.work;
     let mut failures = 0;
     let mut leaderless = None;
@@ -80,7 +80,7 @@ async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
         let mut context = context(slot, route.as_ref());
         let Ok(target) = provider_batch::target_for(slot) else { return Outcome::Unanswered };
         let is_unanswered = Arc::new(AtomicBool::new(false));
-        let line = Line {
+        let line = LineAttempt {
             slot: slot.clone(),
             service: service.clone(),
             session: None,
@@ -88,33 +88,33 @@ async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
             checked: CheckedPolicy::default(),
             is_unanswered: is_unanswered.clone(),
         };
-        let outcome = once(line, route.clone(), &mut context).await;
+        let outcome = run_attempt(line, route.clone(), &mut context).await;
         if is_unanswered.load(Ordering::Relaxed) {
             return Outcome::Unanswered;
         }
         let next = match &outcome {
-            _ if context.was_charged => Next::Keep,
-            Ok(response) => after_reply(response),
-            Err(error) => after_error(error),
+            _ if context.was_charged => NextAction::Keep,
+            Ok(response) => action_for_response(response),
+            Err(error) => action_for_error(error),
         };
-        if next == Next::Keep || next == Next::Failed && failures == FAILURES_MAX {
+        if next == NextAction::Keep || next == NextAction::Failed && failures == FAILURES_MAX {
             let response = outcome.unwrap_or_else(|error| api::batches::finish(&work.shared.app, &context, Err(error)));
             return result(slot, &context, response).await;
         }
         if std::mem::take(&mut slot.state().is_noted) {
-            work.notes.after_call(slot.line.number);
+            work.notes.clear_sent(slot.line.number);
         }
-        slot.enter(Stage::Asking);
-        leaderless = leaderless.or_else(|| Some(Instant::now())).filter(|_| next == Next::NoLeader);
+        slot.set_stage(Stage::Asking);
+        leaderless = leaderless.or_else(|| Some(Instant::now())).filter(|_| next == NextAction::NoLeader);
         match next {
-            Next::Pause(why) => pause(slot, why).await,
-            Next::NoLeader if leaderless.is_some_and(|since| since.elapsed() > CUT_OFF) => {
-                work.state().resting = Some(Instant::now() + REST);
+            NextAction::Pause(why) => pause(slot, why).await,
+            NextAction::NoLeader if leaderless.is_some_and(|since| since.elapsed() > NO_LEADER_TIMEOUT) => {
+                work.state().resting = Some(Instant::now() + NO_LEADER_BACKOFF);
                 return Outcome::GivenBack;
             }
-            Next::NoLeader => sleep(Duration::from_millis(100)).await,
-            Next::Wait(time) => sleep(time.min(AGAIN_MAX)).await,
-            Next::Failed | Next::Keep => {
+            NextAction::NoLeader => sleep(Duration::from_millis(100)).await,
+            NextAction::Wait(time) => sleep(time.min(RETRY_DELAY_MAX)).await,
+            NextAction::Failed | NextAction::Keep => {
                 sleep(Duration::from_secs(1 << failures)).await;
                 failures += 1;
             }
@@ -122,13 +122,17 @@ async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
     }
 }
 
-fn context(slot: &Slot, route: Option<&Route>) -> RequestContext {
+fn context(slot: &LineSlot, route: Option<&Route>) -> RequestContext {
     let arrival = Arrival { id: slot.work.shared.app.ids.next(), at_us: base::clock::boot_us(), client: None };
     let route = route.cloned().or_else(|| input::route(&slot.work.batch.terms.endpoint));
     RequestContext::new(arrival, route.map_or(dialects::Family::Openai, |route| route.wire.family()))
 }
 
-async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext) -> Result<Response<Body>, Error> {
+async fn run_attempt(
+    mut line: LineAttempt,
+    route: Option<Route>,
+    context: &mut RequestContext,
+) -> Result<Response<Body>, Error> {
     let slot = line.slot.clone();
     let work = &slot.work;
     let app = &*slot.work.shared.app;
@@ -141,7 +145,7 @@ async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext
             work.changed.notify_one();
         }
         // A line that is already at a provider must reserve its budget, regardless of how much capacity that leaves.
-        if slot.state().remote.is_some() || app.admission.leaves_room(&tenants) {
+        if slot.state().remote.is_some() || app.admission.has_headroom(&tenants) {
             break caller;
         }
         sleep(look).await;
@@ -152,63 +156,63 @@ async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext
     line.checked = CheckedPolicy::current(app, &caller);
     if line.target.is_some() && slot.state().remote.is_none() {
         if caller.regions().is_some() {
-            provider_batch::give_up(work, "the team is restricted to specific regions").await;
+            provider_batch::fall_back_to_local(work, "the team is restricted to specific regions").await;
         }
         // The target must be at least as recent as `line.checked`.
         line.target = provider_batch::target_for(&slot).ok().flatten().filter(|_| caller.regions().is_none());
     }
-    line.session = app.admission.session_of_batch(&caller, &work.batch).await?;
+    line.session = app.admission.batch_session(&caller, &work.batch).await?;
     if let Some(found) = line.target.as_ref().and_then(|_| app.pools.find(&work.batch.model)) {
         app.admission.open_service_pool(&found.pool.label).await;
     }
     let reserved = app.bodies.memory.reserve(caller.key_id, usize::try_from(slot.line.bytes).unwrap_or(usize::MAX))?;
     let mut text = work.input.read(slot.line.start, slot.line.bytes).await?;
     if let Some(reserved) = reserved {
-        text = reserved.over(text);
+        text = reserved.attach_to(text);
     }
-    let body = text.slice_ref(input::request_in(&text).ok_or(Error::Internal)?);
+    let body = text.slice_ref(input::request_body(&text).ok_or(Error::Internal)?);
     api::batches::serve_line(app, route, Arc::new(line), (work.headers.clone(), body), context).await
 }
 
-fn after_reply(response: &Response<Body>) -> Next {
+fn action_for_response(response: &Response<Body>) -> NextAction {
     let is_final = response.headers().get("x-should-retry").is_some_and(|said| said == "false");
     match response.status() {
         StatusCode::TOO_MANY_REQUESTS => {
             let said = response.headers().get(RETRY_AFTER).and_then(|said| said.to_str().ok()?.parse().ok());
-            Next::Wait(said.map_or(AGAIN, |seconds: u64| Duration::from_secs(seconds.max(1))))
+            NextAction::Wait(said.map_or(RETRY_DELAY, |seconds: u64| Duration::from_secs(seconds.max(1))))
         }
-        status if status.is_server_error() && !is_final => Next::Failed,
-        _ => Next::Keep,
+        status if status.is_server_error() && !is_final => NextAction::Failed,
+        _ => NextAction::Keep,
     }
 }
 
-fn after_error(error: &Error) -> Next {
+fn action_for_error(error: &Error) -> NextAction {
     match error {
         Error::Refused(
-            Refusal::SessionEnded { .. }
-            | Refusal::Tenant { dimension: Dimension::Quota(_), .. }
-            | Refusal::NeverFits { dimension: Dimension::Quota(_), .. },
+            Rejection::SessionEnded { .. }
+            | Rejection::Tenant { dimension: Dimension::Quota(_), .. }
+            | Rejection::NeverFits { dimension: Dimension::Quota(_), .. },
         )
         | Error::Payer(PayerError::PersonRefused | PayerError::NotMember)
         | Error::BatchesUnavailable { .. }
         | Error::UpstreamKey
-        | Error::UpstreamWithoutCredit => Next::Pause(error.to_string()),
-        Error::BadKey => Next::Pause("The batch's API key is suspended, revoked or expired.".to_owned()),
-        Error::Refused(Refusal::UpgradePending | Refusal::Unavailable { .. }) => Next::NoLeader,
-        Error::Refused(Refusal::QueueTimeout { .. }) => Next::Wait(Duration::ZERO),
-        Error::UpstreamClosed => Next::Failed,
+        | Error::UpstreamWithoutCredit => NextAction::Pause(error.to_string()),
+        Error::BadKey => NextAction::Pause("The batch's API key is suspended, revoked or expired.".to_owned()),
+        Error::Refused(Rejection::UpgradePending | Rejection::Unavailable { .. }) => NextAction::NoLeader,
+        Error::Refused(Rejection::QueueTimeout { .. }) => NextAction::Wait(Duration::ZERO),
+        Error::UpstreamClosed => NextAction::Failed,
         Error::UpstreamUnreachable
         | Error::UpstreamToken
         | Error::UpstreamProject
         | Error::NoSupplier { .. }
         | Error::RulesUnavailable
-        | Error::Payer(PayerError::StoresDown) => Next::Wait(AGAIN),
-        other => other.retry_after().map_or(Next::Keep, Next::Wait),
+        | Error::Payer(PayerError::StoresDown) => NextAction::Wait(RETRY_DELAY),
+        other => other.retry_after().map_or(NextAction::Keep, NextAction::Wait),
     }
 }
 
 /// Pauses the batch. One of the worker's lines retries periodically as a probe, and the other lines wait for it.
-async fn pause(slot: &Slot, why: String) {
+async fn pause(slot: &LineSlot, why: String) {
     slot.work.pause(why);
     let held = slot.state().probe.take();
     let probe = match held {
@@ -217,11 +221,11 @@ async fn pause(slot: &Slot, why: String) {
     };
     if slot.work.state().is_paused {
         slot.state().probe = Some(probe);
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
-async fn result(slot: &Slot, context: &RequestContext, response: Response<Body>) -> Outcome {
+async fn result(slot: &LineSlot, context: &RequestContext, response: Response<Body>) -> Outcome {
     let mut status = response.status();
     let id = context.arrival.id;
     let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_else(|_| {
@@ -234,15 +238,15 @@ async fn result(slot: &Slot, context: &RequestContext, response: Response<Body>)
         true => Totals { answered: 1, bytes, answered_bytes: bytes, ..booked },
         false => Totals { failed: 1, bytes, cost: booked.cost, ..Totals::default() },
     };
-    let text = results::of_reply(slot.work.batch.dialect, status.as_u16(), id, &body);
+    let text = results::format_response(slot.work.batch.dialect, status.as_u16(), id, &body);
     Outcome::Result(Box::new(LineResult { number: slot.line.number, totals, text }))
 }
 
 /// One attempt of a line, as the request pipeline sees it.
 #[derive(Debug)]
-struct Line {
-    slot: Arc<Slot>,
-    service: Arc<Service>,
+struct LineAttempt {
+    slot: Arc<LineSlot>,
+    service: Arc<BatchSubmitter>,
     session: Option<Session>,
     /// The target whose batch API serves the line, if any.
     target: Option<Arc<Target>>,
@@ -250,24 +254,24 @@ struct Line {
     is_unanswered: Arc<AtomicBool>,
 }
 
-impl Line {
+impl LineAttempt {
     /// Returns whether the line may be sent. This prevents a line from being sent a third time, or by a worker that
     /// other nodes may have declared dead.
     async fn may_send(&self) -> bool {
         let slot = &self.slot;
         let work = &self.slot.work;
-        if work.closing.is_cancelled() || !work.state().is_confirmed() || !slot.enter(Stage::Running) {
+        if work.closing.is_cancelled() || !work.state().is_confirmed() || !slot.set_stage(Stage::Running) {
             return false;
         }
         // If the database write outlasts the admission, the line is admitted again and can then be sent immediately.
         let is_noted = slot.state().is_noted;
-        let is_noted = is_noted || work.notes.before_call(slot.line.number).await;
+        let is_noted = is_noted || work.notes.mark_sent(slot.line.number).await;
         slot.state().is_noted = is_noted;
         is_noted
     }
 }
 
-impl BatchLine for Line {
+impl BatchLine for LineAttempt {
     fn session(&self) -> Option<Session> {
         self.session.clone()
     }
@@ -280,14 +284,14 @@ impl BatchLine for Line {
         })
     }
 
-    fn service(&self) -> Option<&Arc<Target>> {
+    fn service_target(&self) -> Option<&Arc<Target>> {
         self.target.as_ref()
     }
 
     fn before_call<'a>(
         &'a self,
         path: &'a str,
-        body: &'a Pieces,
+        body: &'a SegmentedBytes,
     ) -> BoxFuture<'a, Result<Option<Response<Bytes>>, Error>> {
         Box::pin(async move {
             self.slot.work.resume();
@@ -295,9 +299,10 @@ impl BatchLine for Line {
             let Some(target) = &self.target else {
                 return self.may_send().await.then_some(None).ok_or(Error::Draining);
             };
-            let result = self.service.answer(&self.slot, (target, &self.checked), (path, body.joined())).await;
+            let result =
+                self.service.submit_and_wait(&self.slot, (target, &self.checked), (path, body.to_bytes())).await;
             self.is_unanswered.store(matches!(result, ServiceResult::Unanswered), Ordering::Relaxed);
-            self.slot.enter(Stage::Running);
+            self.slot.set_stage(Stage::Running);
             match result {
                 ServiceResult::Answered(response) => Ok(Some(response)),
                 ServiceResult::Unanswered | ServiceResult::PolicyChanged => Err(Error::Draining),
@@ -305,8 +310,8 @@ impl BatchLine for Line {
         })
     }
 
-    fn booked(&self, booking: &Booking<'_>) {
-        let Booking { usage, cost_nano_usd: cost, price, cache_write_percent, took_us } = *booking;
+    fn on_usage_recorded(&self, booking: &RecordedUsage<'_>) {
+        let RecordedUsage { usage, cost_nano_usd: cost, price, cache_write_percent, took_us } = *booking;
         let costs_as = |billed_as| {
             let of = |usage: Usage| price.charge(&Usage { billed_as, ..usage }, cache_write_percent).cost_nano_usd;
             let Usage { prompt, cached, cache_written, cache_written_long, repeated_at_percent, .. } = *usage;
@@ -331,8 +336,8 @@ impl BatchLine for Line {
             output_tokens: usage.completion,
             reasoning_tokens: usage.reasoning,
             took_us: if is_served { 0 } else { took_us },
-            here: costs_as(if is_served { BilledAs::Standard } else { usage.billed_as }),
-            at_service: costs_as(BilledAs::Batch),
+            here: costs_as(if is_served { BillingTier::Standard } else { usage.billed_as }),
+            at_service: costs_as(BillingTier::Batch),
             ..Totals::default()
         };
     }

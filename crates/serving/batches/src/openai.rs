@@ -1,25 +1,25 @@
 //! Implements `/v1/batches`. Source: `resources/batches.py` and `types/batch.py` in OpenAI's Python SDK 3.76.
 
-use crate::api_request::{Asked, list, reply};
-use crate::chunk_store::PIECE;
+use crate::api_request::{BatchApiRequest, json_reply, list_response};
+use crate::chunk_store::CHUNK_BYTES;
 use crate::input::{self, InputReader};
-use crate::shared::{SECOND_US, WINDOW_US_MAX, database_fails, now};
+use crate::shared::{SECOND_US, WINDOW_US_MAX, database_error, now};
 use crate::{create, files};
 use axum::body::Body;
-use engine::body::large;
-use engine::error::{Error, short};
+use engine::body::stream_large_body;
+use engine::error::{Error, truncate_input};
 use futures_util::TryStreamExt;
 use http::Response;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use store::batches::{Batch, Dialect, Ending, Terms};
+use store::batches::{Batch, BatchParams, Dialect, EndReason};
 
 const BODY_MAX: usize = 64 << 10;
 
 #[derive(Deserialize)]
-struct Wanted {
+struct CreateBatchRequest {
     input_file_id: Option<String>,
     endpoint: Option<String>,
     completion_window: Option<String>,
@@ -32,12 +32,13 @@ struct Expiry {
     seconds: u64,
 }
 
-pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
+pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
     let shared = &asked.shared;
-    let chunks: Vec<_> =
-        large(&shared.app.bodies, BODY_MAX, (&asked.head.headers, body), Arc::default())?.try_collect().await?;
-    let wanted: Wanted = serde_json::from_slice(&chunks.concat()).map_err(|cause| Error::Invalid {
-        message: format!("The request body is invalid: {}.", short(&cause.to_string())),
+    let chunks: Vec<_> = stream_large_body(&shared.app.bodies, BODY_MAX, (&asked.head.headers, body), Arc::default())?
+        .try_collect()
+        .await?;
+    let wanted: CreateBatchRequest = serde_json::from_slice(&chunks.concat()).map_err(|cause| Error::Invalid {
+        message: format!("The request body is invalid: {}.", truncate_input(&cause.to_string())),
         param: None,
     })?;
     let missing = |name: &'static str| Error::invalid(name, format!("Missing required parameter: '{name}'."));
@@ -65,50 +66,50 @@ pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, 
         ));
     }
     let seconds = wanted.output_expires_after.map(|expiry| expiry.seconds);
-    let results_kept_us = files::kept_us(asked, "output_expires_after", seconds)?;
+    let results_kept_us = files::file_retention_us(asked, "output_expires_after", seconds)?;
     let file = files::find(asked, &input_file_id).await?;
-    if file.purpose != files::INPUT {
+    if file.purpose != files::INPUT_PURPOSE {
         return Err(Error::invalid(
             "input_file_id",
             "This file contains batch results, not requests. Set `input_file_id` to an uploaded input file.",
         ));
     }
     let mut reader = InputReader::new(Dialect::Openai, &endpoint, shared.app.bodies.bytes_max);
-    let terms = Terms { endpoint, window, metadata: wanted.metadata, results_kept_us, ..Terms::default() };
-    let batch = create::begin(asked, Dialect::Openai, &route, terms, window_us).await?;
-    let mut buffer = shared.app.bodies.memory.arriving(asked.caller.key_id);
-    for number in 0..file.bytes.div_ceil(PIECE as u64) {
-        if !reader.is_over() {
+    let terms = BatchParams { endpoint, window, metadata: wanted.metadata, results_kept_us, ..BatchParams::default() };
+    let batch = create::prepare(asked, Dialect::Openai, &route, terms, window_us).await?;
+    let mut buffer = shared.app.bodies.memory.buffer_reservation(asked.caller.key_id);
+    for number in 0..file.bytes.div_ceil(CHUNK_BYTES as u64) {
+        if !reader.is_stopped() {
             reader = create::feed(reader, shared.pieces.get(file.id, number).await?).await?;
             buffer.fill_to(reader.buffered_bytes())?;
         }
     }
-    let input = create::checked(asked, reader).await?;
-    Ok(reply(&shown(&create::complete(asked, batch, file.id, input).await?)))
+    let input = create::validate_input(asked, reader).await?;
+    Ok(json_reply(&to_json(&create::complete(asked, batch, file.id, input).await?)))
 }
 
-pub(crate) async fn all(asked: &Asked) -> Result<Response<Body>, Error> {
-    let page = asked.page("after", Batch::id_of, [20, 100])?;
+pub(crate) async fn list_batches(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let page = asked.page("after", Batch::parse_id, [20, 100])?;
     let found = asked.shared.store.batches(Some((asked.owner, Dialect::Openai)), page, now()).await;
-    Ok(list(found.map_err(database_fails)?.iter().map(shown).collect(), page, false))
+    Ok(list_response(found.map_err(database_error)?.iter().map(to_json).collect(), page, false))
 }
 
-pub(crate) async fn one(asked: &Asked) -> Result<Response<Body>, Error> {
-    Ok(reply(&shown(&asked.batch(Dialect::Openai).await?)))
+pub(crate) async fn retrieve(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&asked.load_batch(Dialect::Openai).await?)))
 }
 
-pub(crate) async fn cancel(asked: &Asked) -> Result<Response<Body>, Error> {
-    Ok(reply(&shown(&asked.cancel(Dialect::Openai).await?)))
+pub(crate) async fn cancel(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&asked.cancel(Dialect::Openai).await?)))
 }
 
-fn shown(batch: &Batch) -> Value {
+fn to_json(batch: &Batch) -> Value {
     let terms = &batch.terms;
     let progress = &batch.progress;
     let totals = &batch.progress.totals;
     let status = batch.status();
     let seconds = |at: Option<u64>| at.map(|at| at / SECOND_US);
     let ended_as = |this: &str| seconds(progress.ended_at.filter(|_| status == this));
-    let cancelling_at = progress.ending.filter(|(why, _)| *why == Ending::Cancelled).map(|(_, at)| at);
+    let cancelling_at = progress.ending.filter(|(why, _)| *why == EndReason::Cancelled).map(|(_, at)| at);
     // Lines that did not run are in the error file, so they count as failed.
     let failed = if progress.ended_at.is_some() { terms.lines - totals.answered } else { totals.failed };
     let errors = (!progress.problems.is_empty()).then(|| json!({ "object": "list", "data": progress.problems }));
@@ -120,8 +121,8 @@ fn shown(batch: &Batch) -> Value {
     json!({
         "id": batch.name(), "object": "batch", "endpoint": terms.endpoint, "model": batch.model, "status": status,
         "completion_window": terms.window, "metadata": terms.metadata, "errors": errors, "usage": usage,
-        "input_file_id": files::name(batch.input_file),
-        "output_file_id": progress.output_file.map(files::name), "error_file_id": progress.error_file.map(files::name),
+        "input_file_id": files::format_file_id(batch.input_file),
+        "output_file_id": progress.output_file.map(files::format_file_id), "error_file_id": progress.error_file.map(files::format_file_id),
         "created_at": batch.created_at / SECOND_US, "expires_at": terms.expires_at / SECOND_US,
         "in_progress_at": seconds((terms.lines > 0).then_some(batch.created_at)),
         "finalizing_at": seconds(progress.finalizing_at), "cancelling_at": seconds(cancelling_at),

@@ -7,9 +7,9 @@
 mod api_client;
 
 use crate::input;
-use crate::shared::{HOUR_US, Shared};
-use crate::work::{Slot, Stage, Work};
-use api_client::{Answers, Remote, Standing};
+use crate::shared::{BatchContext, HOUR_US};
+use crate::work::{BatchWork, LineSlot, Stage};
+use api_client::{BatchApiClient, LineResponses, ProviderBatchStatus};
 use bytes::Bytes;
 use engine::App;
 use engine::routing::Target;
@@ -36,21 +36,26 @@ pub(crate) const LINES_MAX: u64 = 2_000;
 /// itself.
 const WINDOW_US_MIN: u64 = 4 * HOUR_US;
 
-/// The idle time after which the gathered lines are submitted. They are submitted after `WAITS_MAX` such intervals at
+/// The idle time after which the gathered lines are submitted. They are submitted after `SUBMIT_WAITS_MAX` such intervals at
 /// the latest.
-const QUIET: Duration = Duration::from_secs(1);
-const WAITS_MAX: usize = 60;
+const SUBMIT_IDLE_TIME: Duration = Duration::from_secs(1);
+const SUBMIT_WAITS_MAX: usize = 60;
 
-/// The initial interval for polling a provider's batch. The interval grows to `POLL_MAX`.
-const POLL: Duration = Duration::from_millis(500);
-const POLL_MAX: Duration = Duration::from_secs(30);
+/// The initial interval for polling a provider's batch. The interval grows to `POLL_INTERVAL_MAX`.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the target whose batch API should receive the lines of a new batch, if any. Only the model's first target is
 /// eligible, and only if it has a lower batch price.
-pub(crate) fn offer(shared: &Shared, caller: &Caller, batch: &Batch, tenants: &[TenantLimits]) -> Option<String> {
+pub(crate) fn eligible_target(
+    shared: &BatchContext,
+    caller: &Caller,
+    batch: &Batch,
+    tenants: &[TenantLimits],
+) -> Option<String> {
     let found = shared.app.pools.find(&batch.model)?;
-    let target = found.pool.first();
-    let price = engine::price_lookup::first_price(&*shared.app.prices, &batch.model, &found)?;
+    let target = found.pool.first_target();
+    let price = engine::price_lookup::first_target_price(&*shared.app.prices, &batch.model, &found)?;
     let is_cheaper = price
         .rates
         .iter()
@@ -68,7 +73,7 @@ pub(crate) fn offer(shared: &Shared, caller: &Caller, batch: &Batch, tenants: &[
 
 /// Returns whether unfinished lines must be recalled from the provider now, given that running them locally takes at
 /// most `here_us`. The provider gets at least half of the window.
-pub(crate) fn is_time_short(batch: &Batch, now: u64, here_us: u64) -> bool {
+pub(crate) fn should_recall_lines(batch: &Batch, now: u64, here_us: u64) -> bool {
     let window = batch.terms.expires_at - batch.created_at;
     now + here_us.saturating_add(HOUR_US).min(window / 2) >= batch.terms.expires_at
 }
@@ -80,7 +85,7 @@ pub(crate) struct TargetGone;
 /// Returns the target whose batch API should serve a line, or `None` if the gateway runs the line itself.
 ///
 /// The gateway runs the first lines of a long batch itself, as the sample for the cost estimate.
-pub(crate) fn target_for(slot: &Slot) -> Result<Option<Arc<Target>>, TargetGone> {
+pub(crate) fn target_for(slot: &LineSlot) -> Result<Option<Arc<Target>>, TargetGone> {
     let work = &slot.work;
     let is_there = slot.state().remote.is_some();
     let progress = work.progress.borrow();
@@ -94,17 +99,17 @@ pub(crate) fn target_for(slot: &Slot) -> Result<Option<Arc<Target>>, TargetGone>
     target.cloned().map(Some).ok_or(TargetGone)
 }
 
-type Awaited = WeakShared<BoxFuture<'static, Arc<Answers>>>;
+type PendingResponses = WeakShared<BoxFuture<'static, Arc<LineResponses>>>;
 
 /// One worker's submissions to a provider's batch API.
 #[derive(Default)]
-pub(crate) struct Service {
-    gathered: Mutex<Vec<Gathered>>,
+pub(crate) struct BatchSubmitter {
+    gathered: Mutex<Vec<QueuedLine>>,
     /// The pending responses of each batch at the provider, kept as long as a line is waiting for them.
-    awaited: Mutex<HashMap<String, Awaited>>,
+    awaited: Mutex<HashMap<String, PendingResponses>>,
 }
 
-impl fmt::Debug for Service {
+impl fmt::Debug for BatchSubmitter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Service").finish_non_exhaustive()
     }
@@ -127,7 +132,7 @@ impl CheckedPolicy {
             team: caller.team,
             versions: caller.versions,
             firewall_version: app.firewall.version(),
-            models_version: *app.pools.changes().borrow(),
+            models_version: *app.pools.subscribe().borrow(),
         }
     }
 }
@@ -141,10 +146,10 @@ pub(crate) enum ServiceResult {
     PolicyChanged,
 }
 
-struct Gathered {
+struct QueuedLine {
     checked: CheckedPolicy,
     target: Arc<Target>,
-    slot: Arc<Slot>,
+    slot: Arc<LineSlot>,
     path: String,
     body: Bytes,
     /// Receives a value if the policy has changed. The sender is dropped once the line has been submitted or will not
@@ -152,18 +157,18 @@ struct Gathered {
     over: oneshot::Sender<()>,
 }
 
-impl Service {
+impl BatchSubmitter {
     /// Submits a line whose body is formatted for `path`, unless the provider already has it, and waits for its result.
-    pub(crate) async fn answer(
+    pub(crate) async fn submit_and_wait(
         self: &Arc<Self>,
-        slot: &Arc<Slot>,
+        slot: &Arc<LineSlot>,
         (target, checked): (&Arc<Target>, &CheckedPolicy),
         (path, body): (&str, Bytes),
     ) -> ServiceResult {
         if slot.state().remote.is_none() {
             let (over, is_over) = oneshot::channel();
-            slot.enter(Stage::Gathering);
-            self.gather(Gathered {
+            slot.set_stage(Stage::Gathering);
+            self.enqueue(QueuedLine {
                 checked: checked.clone(),
                 target: target.clone(),
                 slot: slot.clone(),
@@ -175,13 +180,13 @@ impl Service {
                 return ServiceResult::PolicyChanged;
             }
         }
-        self.response(slot, target).await.map_or(ServiceResult::Unanswered, ServiceResult::Answered)
+        self.await_response(slot, target).await.map_or(ServiceResult::Unanswered, ServiceResult::Answered)
     }
 
     /// Waits for the provider's response to a submitted line.
-    async fn response(&self, slot: &Slot, target: &Arc<Target>) -> Option<Response<Bytes>> {
+    async fn await_response(&self, slot: &LineSlot, target: &Arc<Target>) -> Option<Response<Bytes>> {
         let id = slot.state().remote.clone()?;
-        slot.enter(Stage::AtService);
+        slot.set_stage(Stage::AtService);
         let answers = {
             let mut awaited = self.awaited.lock();
             awaited.get(&id).and_then(WeakShared::upgrade).unwrap_or_else(|| {
@@ -198,7 +203,7 @@ impl Service {
         Some(response)
     }
 
-    fn gather(self: &Arc<Self>, line: Gathered) {
+    fn enqueue(self: &Arc<Self>, line: QueuedLine) {
         let work = line.slot.work.clone();
         let mut gathered = self.gathered.lock();
         if gathered.is_empty() {
@@ -207,10 +212,10 @@ impl Service {
         gathered.push(line);
     }
 
-    async fn submit_all(self: Arc<Self>, work: Arc<Work>) {
+    async fn submit_all(self: Arc<Self>, work: Arc<BatchWork>) {
         let mut before = 0;
-        for _ in 0..WAITS_MAX {
-            sleep(QUIET).await;
+        for _ in 0..SUBMIT_WAITS_MAX {
+            sleep(SUBMIT_IDLE_TIME).await;
             if std::mem::replace(&mut before, self.gathered.lock().len()) == before {
                 break;
             }
@@ -224,9 +229,9 @@ impl Service {
             let _ = line.over.send(());
         }
         let Some(target) = gathered.last().map(|line| line.target.clone()) else { return };
-        let mut by_path: BTreeMap<String, Vec<Gathered>> = BTreeMap::new();
+        let mut by_path: BTreeMap<String, Vec<QueuedLine>> = BTreeMap::new();
         let may_go = work.progress.borrow().service_in_use().is_some() && !work.closing.is_cancelled();
-        for line in gathered.into_iter().filter(|line| may_go && line.slot.enter(Stage::Submitting)) {
+        for line in gathered.into_iter().filter(|line| may_go && line.slot.set_stage(Stage::Submitting)) {
             by_path.entry(line.path.clone()).or_default().push(line);
         }
         for (path, lines) in by_path {
@@ -235,22 +240,22 @@ impl Service {
     }
 }
 
-async fn submit(work: &Work, target: &Target, path: &str, lines: Vec<Gathered>) {
+async fn submit(work: &BatchWork, target: &Target, path: &str, lines: Vec<QueuedLine>) {
     let bodies: Vec<(u64, Bytes)> = lines.iter().map(|line| (line.slot.line.number, line.body.clone())).collect();
-    let id = match Remote::of(work, target).create(path, &bodies).await {
+    let id = match BatchApiClient::new(work, target).create(path, &bodies).await {
         Ok(id) => id,
-        Err(why) => return give_up(work, &why).await,
+        Err(why) => return fall_back_to_local(work, &why).await,
     };
     tracing::info!(batch = work.batch.name(), provider = %target.name, id, lines = lines.len(), "submitted requests to the provider's batch API");
     let numbers: Vec<u64> = bodies.iter().map(|(number, _)| *number).collect();
-    while work.shared.store.note_remote(work.batch.id, &numbers, &id).await.is_err() {
-        sleep(QUIET).await;
+    while work.shared.store.set_remote_id(work.batch.id, &numbers, &id).await.is_err() {
+        sleep(SUBMIT_IDLE_TIME).await;
     }
     lines.iter().for_each(|line| line.slot.state().remote = Some(id.clone()));
 }
 
 /// Stops using the provider's batch API, so that the gateway runs the remaining lines itself.
-pub(crate) async fn give_up(work: &Work, why: &str) {
+pub(crate) async fn fall_back_to_local(work: &BatchWork, why: &str) {
     tracing::warn!(
         batch = work.batch.name(),
         why,
@@ -262,27 +267,31 @@ pub(crate) async fn give_up(work: &Work, why: &str) {
         false
     });
     // If the database is unavailable, later lines will detect the failure again.
-    let _ = work.shared.store.change(work.batch.id, |progress| _ = progress.service_ended.get_or_insert(why)).await;
+    let _ = work
+        .shared
+        .store
+        .update_progress(work.batch.id, |progress| _ = progress.service_ended.get_or_insert(why))
+        .await;
 }
 
 /// Polls a batch at the provider until it finishes, and cancels it if its lines are recalled or the gateway's batch is
 /// ending.
-async fn await_end(work: Arc<Work>, target: Arc<Target>, id: String) -> Arc<Answers> {
-    let remote = Remote::of(&work, &target);
-    let mut pause = POLL;
+async fn await_end(work: Arc<BatchWork>, target: Arc<Target>, id: String) -> Arc<LineResponses> {
+    let remote = BatchApiClient::new(&work, &target);
+    let mut pause = POLL_INTERVAL;
     let mut is_cancelled = false;
     let mut turns = work.progress.subscribe();
     let is_wanted_back = |progress: &store::batches::Progress| progress.is_recalled || progress.ending.is_some();
     loop {
         if !is_cancelled && is_wanted_back(&turns.borrow()) {
             is_cancelled = remote.cancel(&id).await;
-            pause = if is_cancelled { POLL } else { pause };
+            pause = if is_cancelled { POLL_INTERVAL } else { pause };
         }
-        match remote.standing(&id).await {
-            Ok(Standing::Running) => {}
-            Ok(Standing::Ended(answers)) => return Arc::new(answers),
-            Ok(Standing::Failed(why)) => {
-                give_up(&work, &why).await;
+        match remote.fetch_status(&id).await {
+            Ok(ProviderBatchStatus::Running) => {}
+            Ok(ProviderBatchStatus::Ended(answers)) => return Arc::new(answers),
+            Ok(ProviderBatchStatus::Failed(why)) => {
+                fall_back_to_local(&work, &why).await;
                 return Arc::default();
             }
             Err(why) => {
@@ -292,19 +301,20 @@ async fn await_end(work: Arc<Work>, target: Arc<Target>, id: String) -> Arc<Answ
         let was_wanted = is_wanted_back(&turns.borrow());
         let news = turns.wait_for(|progress| !was_wanted && is_wanted_back(progress)).map(drop);
         let _ = tokio::time::timeout(pause, news).await;
-        pause = (pause * 3 / 2).min(POLL_MAX);
+        pause = (pause * 3 / 2).min(POLL_INTERVAL_MAX);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::batches::Terms;
+    use store::batches::BatchParams;
 
     #[test]
     fn lines_are_recalled_in_time_to_run_locally_but_never_in_the_first_half() {
-        let batch = Batch { terms: Terms { expires_at: 24 * HOUR_US, ..Terms::default() }, ..Batch::default() };
-        let back_at = |here: u64| (0..24).find(|hour| is_time_short(&batch, hour * HOUR_US, here * HOUR_US));
+        let batch =
+            Batch { terms: BatchParams { expires_at: 24 * HOUR_US, ..BatchParams::default() }, ..Batch::default() };
+        let back_at = |here: u64| (0..24).find(|hour| should_recall_lines(&batch, hour * HOUR_US, here * HOUR_US));
         assert_eq!([0, 3, 100].map(back_at), [Some(23), Some(20), Some(12)]);
     }
 }

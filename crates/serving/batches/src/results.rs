@@ -5,24 +5,24 @@
 
 use crate::content::Writer;
 use crate::files;
-use crate::shared::{Shared, now};
-use engine::error::short;
+use crate::shared::{BatchContext, now};
+use engine::error::truncate_input;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use store::batches::{Batch, Dialect, Ending, StoredResult, Written};
+use store::batches::{Batch, Dialect, EndReason, StoredOutcome, StoredResult};
 use store::usage::RequestId;
 
-const LOST: &str =
+const LOST_LINE_MESSAGE: &str =
     "This request was interrupted twice by node failures and will not be retried. Submit it again in a new batch.";
 
 /// Formats a response as the JSON members of a result that follow its IDs.
-pub(crate) fn of_reply(dialect: Dialect, status: u16, request: RequestId, body: &[u8]) -> Vec<u8> {
+pub(crate) fn format_response(dialect: Dialect, status: u16, request: RequestId, body: &[u8]) -> Vec<u8> {
     let is_json = std::str::from_utf8(body).is_ok_and(|body| serde_json::from_str::<IgnoredAny>(body).is_ok());
     let body = match is_json {
-        true => in_one_line(body),
+        true => strip_newlines(body),
         false => {
-            let error = json!({ "type": "api_error", "message": short(&String::from_utf8_lossy(body)) });
+            let error = json!({ "type": "api_error", "message": truncate_input(&String::from_utf8_lossy(body)) });
             json!({ "type": "error", "error": error }).to_string().into_bytes()
         }
     };
@@ -39,20 +39,22 @@ pub(crate) fn of_reply(dialect: Dialect, status: u16, request: RequestId, body: 
 }
 
 /// Removes the line breaks from JSON. This is safe because line breaks inside strings are escaped.
-pub(crate) fn in_one_line(json: &[u8]) -> Vec<u8> {
+pub(crate) fn strip_newlines(json: &[u8]) -> Vec<u8> {
     json.iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect()
 }
 
 /// Formats the result members for a line that has no response, because it was lost or did not run.
-fn without_reply(batch: &Batch, is_lost: bool) -> Vec<u8> {
+fn format_no_response(batch: &Batch, is_lost: bool) -> Vec<u8> {
     let why = batch.progress.ending.map(|(why, _)| why).filter(|_| !is_lost);
     let (code, message) = match why {
-        None => ("request_lost", LOST),
-        Some(Ending::Cancelled) => ("batch_cancelled", "This request was not executed because its batch was canceled."),
-        Some(Ending::Expired) => {
+        None => ("request_lost", LOST_LINE_MESSAGE),
+        Some(EndReason::Cancelled) => {
+            ("batch_cancelled", "This request was not executed because its batch was canceled.")
+        }
+        Some(EndReason::Expired) => {
             ("batch_expired", "This request could not be executed before the completion window expired.")
         }
-        Some(Ending::Failed) => {
+        Some(EndReason::Failed) => {
             batch.progress.problems.first().map_or(("batch_failed", ""), |problem| (&*problem.code, &*problem.message))
         }
     };
@@ -61,9 +63,9 @@ fn without_reply(batch: &Batch, is_lost: bool) -> Vec<u8> {
         (Dialect::Openai, _) => {
             return format!(r#""response":null,"error":{}"#, json!({ "code": code, "message": message })).into_bytes();
         }
-        (_, Some(Ending::Cancelled)) => json!({ "type": "canceled" }),
-        (_, Some(Ending::Expired)) => json!({ "type": "expired" }),
-        (_, Some(Ending::Failed)) => errored("billing_error"),
+        (_, Some(EndReason::Cancelled)) => json!({ "type": "canceled" }),
+        (_, Some(EndReason::Expired)) => json!({ "type": "expired" }),
+        (_, Some(EndReason::Failed)) => errored("billing_error"),
         (_, None) => errored("api_error"),
     };
     format!(r#""result":{result}"#).into_bytes()
@@ -71,12 +73,12 @@ fn without_reply(batch: &Batch, is_lost: bool) -> Vec<u8> {
 
 /// Formats a complete result line, and returns whether it belongs in the error file. Anthropic's format has only one
 /// file.
-fn line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
+fn format_line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
     let StoredResult { number, custom_id, written } = result;
-    let is_error = !matches!(written, Written::Answer(_)) && batch.dialect == Dialect::Openai;
+    let is_error = !matches!(written, StoredOutcome::Answer(_)) && batch.dialect == Dialect::Openai;
     let rest = match written {
-        Written::Answer(text) | Written::Error(text) => text,
-        other => without_reply(batch, other == Written::Lost),
+        StoredOutcome::Answer(text) | StoredOutcome::Error(text) => text,
+        other => format_no_response(batch, other == StoredOutcome::Lost),
     };
     let ids = match batch.dialect {
         Dialect::Openai => {
@@ -89,7 +91,7 @@ fn line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
 
 /// Writes the result files of a batch with no running lines, and marks the batch as finished. If two nodes do this
 /// concurrently, only one node's files are kept.
-pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> jobs::Outcome {
+pub(crate) async fn write(shared: &Arc<BatchContext>, batch: &Batch) -> jobs::Outcome {
     let (mut writers, mut next): ([Option<Writer>; 2], u64) = ([None, None], 0);
     while next < batch.terms.lines {
         let results = shared.store.results(batch.id, next).await?;
@@ -97,10 +99,10 @@ pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> jobs::Outcome 
         let Some(last) = results.last() else { return Ok(()) };
         next = last.number + 1;
         for result in results {
-            let (text, is_error) = line(batch, result);
+            let (text, is_error) = format_line(batch, result);
             let writer = match &mut writers[usize::from(is_error)] {
                 Some(writer) => writer,
-                none => none.insert(Writer::begin(shared, batch.owner, batch.key_id).await?),
+                none => none.insert(Writer::create(shared, batch.owner, batch.key_id).await?),
             };
             writer.add(&text).await?;
         }
@@ -110,12 +112,13 @@ pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> jobs::Outcome 
         let Some(writer) = writer else { continue };
         writer.flush().await?;
         let file = &mut writer.file;
-        file.purpose = if batch.dialect == Dialect::Openai { files::OUTPUT } else { files::MESSAGES }.to_owned();
+        file.purpose =
+            if batch.dialect == Dialect::Openai { files::OUTPUT_PURPOSE } else { files::MESSAGES_PURPOSE }.to_owned();
         file.filename = format!("{}_{name}.jsonl", batch.name());
         file.expires_at = file.created_at + batch.terms.results_kept_us;
     }
     // Keep the files first, because they might belong to the batch if the outcome of the next step is unknown.
-    let written = writers.map(|writer| writer.map(Writer::keep));
+    let written = writers.map(|writer| writer.map(Writer::persist));
     let is_first = shared.store.end(batch.id, &written, ended_at, ended_at + shared.retention_us()).await;
     if is_first? {
         let totals = &batch.progress.totals;
@@ -137,15 +140,16 @@ mod tests {
     fn every_result_is_one_json_line_for_any_response() {
         for dialect in [Dialect::Openai, Dialect::Anthropic] {
             let mut batch = Batch { dialect, ..Batch::default() };
-            batch.progress.close(Ending::Expired, 1);
-            let reply = |status, body: &[u8]| of_reply(dialect, status, RequestId([1; 16]), body);
+            batch.progress.close(EndReason::Expired, 1);
+            let reply = |status, body: &[u8]| format_response(dialect, status, RequestId([1; 16]), body);
             for written in [
-                Written::Answer(reply(200, b"{\r\n  \"text\": \"a\\nb\"\n}\n")),
-                Written::Error(reply(502, b"<html>\n\"bad\" \xff gateway")),
-                Written::Lost,
-                Written::Nothing,
+                StoredOutcome::Answer(reply(200, b"{\r\n  \"text\": \"a\\nb\"\n}\n")),
+                StoredOutcome::Error(reply(502, b"<html>\n\"bad\" \xff gateway")),
+                StoredOutcome::Lost,
+                StoredOutcome::Nothing,
             ] {
-                let (text, _) = line(&batch, StoredResult { number: 0, custom_id: r#""a\"b""#.to_owned(), written });
+                let (text, _) =
+                    format_line(&batch, StoredResult { number: 0, custom_id: r#""a\"b""#.to_owned(), written });
                 assert_eq!(memchr::memchr(b'\n', &text), Some(text.len() - 1));
                 assert_eq!(serde_json::from_slice::<Value>(&text).unwrap()["custom_id"], "a\"b");
             }

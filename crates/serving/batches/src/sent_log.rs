@@ -7,40 +7,44 @@ use store::batches::{BatchStore, Id};
 use tokio::sync::{mpsc, oneshot};
 
 /// The maximum number of lines per commit.
-const TOGETHER: usize = 512;
+const COMMIT_LINES_MAX: usize = 512;
 
 /// A line number and the channel that is notified once the line is recorded as sent. A note without a channel marks the
 /// line as no longer sent.
 #[derive(Debug)]
-pub(crate) struct Note(u64, Option<oneshot::Sender<()>>);
+pub(crate) struct SentLogEntry(u64, Option<oneshot::Sender<()>>);
 
 /// The sending side of the queue of notes for [`write`].
 #[derive(Debug)]
-pub(crate) struct Notes(pub(crate) mpsc::UnboundedSender<Note>);
+pub(crate) struct SentLog(pub(crate) mpsc::UnboundedSender<SentLogEntry>);
 
-impl Notes {
+impl SentLog {
     /// Records a line as sent, and returns whether it may be sent. Returns `false` if the database is down or has
     /// assigned the line to another worker.
-    pub(crate) async fn before_call(&self, line: u64) -> bool {
+    pub(crate) async fn mark_sent(&self, line: u64) -> bool {
         let (done, is_done) = oneshot::channel();
-        self.0.send(Note(line, Some(done))).is_ok() && is_done.await.is_ok()
+        self.0.send(SentLogEntry(line, Some(done))).is_ok() && is_done.await.is_ok()
     }
 
     /// Records that a line's upstream request has completed, and that the line is waiting for a retry.
-    pub(crate) fn after_call(&self, line: u64) {
+    pub(crate) fn clear_sent(&self, line: u64) {
         // The queue is closed only if the worker is stopping, and a stopping worker releases all its lines.
-        let _ = self.0.send(Note(line, None));
+        let _ = self.0.send(SentLogEntry(line, None));
     }
 }
 
 /// Writes notes to the database in order.
-pub(crate) async fn write(store: &BatchStore, (batch, worker): (Id, u64), mut notes: mpsc::UnboundedReceiver<Note>) {
+pub(crate) async fn write(
+    store: &BatchStore,
+    (batch, worker): (Id, u64),
+    mut notes: mpsc::UnboundedReceiver<SentLogEntry>,
+) {
     let mut taken = Vec::new();
-    while notes.recv_many(&mut taken, TOGETHER).await > 0 {
+    while notes.recv_many(&mut taken, COMMIT_LINES_MAX).await > 0 {
         for alike in taken.chunk_by_mut(|one, next| one.1.is_some() == next.1.is_some()) {
             let (lines, is_sent): (Vec<u64>, bool) = (alike.iter().map(|note| note.0).collect(), alike[0].1.is_some());
             // Ignore errors here, because the worker's turns already report a database outage.
-            let noted = store.note_sent(batch, worker, &lines, is_sent).await.unwrap_or_default();
+            let noted = store.mark_sent(batch, worker, &lines, is_sent).await.unwrap_or_default();
             for done in alike.iter_mut().filter(|note| noted.contains(&note.0)).filter_map(|note| note.1.take()) {
                 let _ = done.send(());
             }

@@ -1,6 +1,6 @@
 //! The state that all batches on a node share.
 
-use crate::chunk_store::Pieces;
+use crate::chunk_store::ChunkStore;
 use engine::App;
 use engine::error::Error;
 use engine::upstream::Bucket;
@@ -19,11 +19,11 @@ pub(crate) const DAY_US: u64 = 24 * HOUR_US;
 /// The maximum completion window of a batch, which equals the time that an idle session is kept.
 pub(crate) const WINDOW_US_MAX: u64 = 7 * DAY_US;
 
-pub(crate) struct Shared {
+pub(crate) struct BatchContext {
     pub(crate) app: Arc<App>,
     pub(crate) config: gateway_config::Batches,
     pub(crate) store: BatchStore,
-    pub(crate) pieces: Arc<Pieces>,
+    pub(crate) pieces: Arc<ChunkStore>,
     pub(crate) node: u64,
     /// A number that distinguishes this process from other runs of the same node.
     pub(crate) process: u64,
@@ -31,26 +31,27 @@ pub(crate) struct Shared {
     pub(crate) sweep: Notify,
 }
 
-impl fmt::Debug for Shared {
+impl fmt::Debug for BatchContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared").field("node", &self.node).finish_non_exhaustive()
     }
 }
 
-impl Shared {
+impl BatchContext {
     pub(crate) fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, String> {
         let node = group.identity().node_id;
-        let pieces = Arc::new(Pieces::new(data_dir.join("files"), group, Bucket::of(config, &app.client)?));
+        let pieces =
+            Arc::new(ChunkStore::new(data_dir.join("files"), group, Bucket::from_config(config, &app.client)?));
         // The value is set only once, at startup, so this cannot fail.
         let _ = app.batch_peer.set(pieces.clone());
         let store = BatchStore::new(app.identity.clone());
-        let process = number(app.ids.next().0);
+        let process = unique_number(app.ids.next().0);
         Ok(Self { app, config: config.batches.clone(), store, pieces, node, process, sweep: Notify::new() })
     }
 
     /// Returns a unique worker number.
     pub(crate) fn worker_number(&self) -> u64 {
-        number(self.app.ids.next().0)
+        unique_number(self.app.ids.next().0)
     }
 
     /// Returns the maximum retention time for files and finished batches.
@@ -60,23 +61,23 @@ impl Shared {
 }
 
 /// Extracts the part of an ID that is unique across processes and IDs, truncated to fit a signed SQL integer.
-fn number(id: Id) -> u64 {
+fn unique_number(id: Id) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| id[8 + at])) & (u64::MAX >> 1)
 }
 
 /// Returns the time that a majority of the nodes agree on, in microseconds since the Unix epoch.
 pub(crate) fn now() -> u64 {
-    base::clock::agreed_us()
+    base::clock::cluster_wall_us()
 }
 
 /// Logs a database error, and converts it to the error that clients receive.
 #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
-pub(crate) fn database_fails(cause: sqlx::Error) -> Error {
+pub(crate) fn database_error(cause: sqlx::Error) -> Error {
     tracing::warn!(%cause, "files and batches are unavailable");
     Error::BatchesUnavailable { why: "the database is not responding" }
 }
 
 /// Runs CPU-intensive work on the blocking pool, off the threads that serve requests.
-pub(crate) async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Error::Internal)
 }

@@ -1,6 +1,6 @@
 //! Finds the open batches that are next in line, and runs a bounded number of workers for them on this node.
 
-use crate::shared::{Shared, now};
+use crate::shared::{BatchContext, now};
 use crate::worker;
 use jobs::{Job, Reporter};
 use std::collections::HashMap;
@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// The polling intervals without and with open batches. A new batch is announced, and does not wait for the poll.
-const IDLE: Duration = Duration::from_secs(5);
-const BUSY: Duration = Duration::from_secs(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of batches that run at the same time, for one key and for all keys.
 const RUNNING_PER_KEY: u64 = 8;
@@ -22,17 +22,17 @@ const RUNNING_MAX: usize = 64;
 const ENDING_MAX: usize = 64;
 
 /// The number of open batches that one poll checks for cancellation and expiry.
-const PAGE: u64 = 256;
+const PAGE_SIZE: u64 = 256;
 
 /// Starts the supervisor. After `stop`, its task completes when all workers have returned their lines.
-pub(crate) fn start(shared: &Arc<Shared>, stop: CancellationToken) -> JoinHandle<()> {
+pub(crate) fn start(shared: &Arc<BatchContext>, stop: CancellationToken) -> JoinHandle<()> {
     let supervisor = Supervisor { shared: shared.clone(), stop, workers: HashMap::new(), cursor: None };
     let job = Job::new("batch-scheduler").needs_database();
     shared.app.jobs().supervise(job, supervisor, |supervisor, reporter| Box::pin(supervisor.run(reporter)))
 }
 
 struct Supervisor {
-    shared: Arc<Shared>,
+    shared: Arc<BatchContext>,
     stop: CancellationToken,
     workers: HashMap<Id, Worker>,
     /// The position of the next page of open batches.
@@ -55,7 +55,7 @@ impl Supervisor {
                 if reporter.may_run() {
                     reporter.report(&self.poll().await);
                 }
-                let pause = if self.workers.is_empty() { IDLE } else { BUSY };
+                let pause = if self.workers.is_empty() { IDLE_POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
                 let _ = tokio::time::timeout(pause, self.shared.pieces.news.notified()).await;
             }
         };
@@ -72,7 +72,7 @@ impl Supervisor {
             return Ok(());
         }
         self.start_next(next);
-        let (page, cursor) = self.shared.store.open_batches(self.cursor.unwrap_or_default(), PAGE).await?;
+        let (page, cursor) = self.shared.store.open_batches(self.cursor.unwrap_or_default(), PAGE_SIZE).await?;
         self.cursor = cursor;
         let now = now();
         for batch in page {

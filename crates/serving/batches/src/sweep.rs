@@ -1,44 +1,44 @@
 //! Deletes expired files and batches, and restores the second copy of each piece after a node is lost.
 
-use crate::shared::{DAY_US, Shared, WINDOW_US_MAX, now};
+use crate::shared::{BatchContext, DAY_US, WINDOW_US_MAX, now};
 use jobs::{Job, Outcome, Reporter};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use store::batches::Id;
 
-const EVERY: Duration = Duration::from_secs(15);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The number of rounds between two full sweeps.
-const THOROUGH: u64 = 240;
+const FULL_SWEEP_ROUNDS: u64 = 240;
 
 /// The maximum number of files in one database query.
-const ASKED_MAX: usize = 512;
+const QUERY_FILES_MAX: usize = 512;
 
 /// Starts the cleanup job.
-pub(crate) fn start(shared: &Arc<Shared>) {
+pub(crate) fn start(shared: &Arc<BatchContext>) {
     let job = Job::new("batch-cleanup").needs_database();
     shared.app.jobs().supervise(job, shared.clone(), |shared, reporter| Box::pin(run(shared, reporter)));
 }
 
-async fn run(shared: &Shared, reporter: &Reporter) {
+async fn run(shared: &BatchContext, reporter: &Reporter) {
     // `before` has the peers that responded in the previous round. `repaired` has the peers among which every chunk has
     // a second copy.
     let mut before = BTreeSet::new();
     let mut repaired = BTreeSet::new();
     for round in 0_u64.. {
-        let is_thorough = round % THOROUGH == 0;
+        let is_thorough = round % FULL_SWEEP_ROUNDS == 0;
         let mut is_purged = false;
         if reporter.may_run() {
             let purged = purge(shared, is_thorough).await;
             reporter.report(&purged);
             is_purged = purged.is_ok();
         }
-        if is_purged && !shared.pieces.files_here().await.is_empty() {
-            let present = shared.pieces.present().await;
+        if is_purged && !shared.pieces.local_files().await.is_empty() {
+            let present = shared.pieces.reachable_peers().await;
             // Wait until the set of peers is stable, because a node that only restarts is back by the next round.
             let is_due = present == before && !present.is_empty() && (present != repaired || is_thorough);
-            if is_due && drop_purged(shared).await.is_ok() && shared.pieces.mend().await {
+            if is_due && drop_purged(shared).await.is_ok() && shared.pieces.repair_copies().await {
                 repaired.clone_from(&present);
             }
             if present != before {
@@ -46,11 +46,11 @@ async fn run(shared: &Shared, reporter: &Reporter) {
             }
             before = present;
         }
-        let _ = tokio::time::timeout(EVERY, shared.sweep.notified()).await;
+        let _ = tokio::time::timeout(SWEEP_INTERVAL, shared.sweep.notified()).await;
     }
 }
 
-async fn purge(shared: &Shared, is_thorough: bool) -> Outcome {
+async fn purge(shared: &BatchContext, is_thorough: bool) -> Outcome {
     loop {
         let ended = shared.store.files_to_purge(now()).await?;
         if ended.is_empty() {
@@ -58,37 +58,38 @@ async fn purge(shared: &Shared, is_thorough: bool) -> Outcome {
         }
         for (file, bytes) in ended {
             shared.pieces.purge(file, bytes).await?;
-            shared.store.note_purged(file, now()).await?;
+            shared.store.mark_purged(file, now()).await?;
         }
     }
     if is_thorough {
         drop_purged(shared).await?;
-        shared.store.forget_batches(now()).await?;
-        shared.store.forget_files(now().saturating_sub(life_us(shared))).await?;
+        shared.store.delete_expired(now()).await?;
+        shared.store.delete_purged_files(now().saturating_sub(file_lifetime_us(shared))).await?;
     }
     Ok(())
 }
 
 /// Deletes local files whose purge this node missed, and files that exceed the maximum lifetime.
-async fn drop_purged(shared: &Shared) -> Outcome {
-    let here = shared.pieces.files_here().await;
-    let mut gone: Vec<Id> = here.iter().copied().filter(|file| made_at(file) + life_us(shared) < now()).collect();
-    for files in here.chunks(ASKED_MAX) {
+async fn drop_purged(shared: &BatchContext) -> Outcome {
+    let here = shared.pieces.local_files().await;
+    let mut gone: Vec<Id> =
+        here.iter().copied().filter(|file| created_at_us(file) + file_lifetime_us(shared) < now()).collect();
+    for files in here.chunks(QUERY_FILES_MAX) {
         gone.extend(shared.store.purged_among(files).await?);
     }
     for file in gone {
-        shared.pieces.remove_here(file).await;
+        shared.pieces.remove_local(file).await;
     }
     Ok(())
 }
 
 /// Returns the maximum time for which any file is needed, given that a batch can start on the file's last day of
 /// retention.
-fn life_us(shared: &Shared) -> u64 {
+fn file_lifetime_us(shared: &BatchContext) -> u64 {
     shared.retention_us() + WINDOW_US_MAX + DAY_US
 }
 
 /// Returns the creation time of a file in microseconds. An ID starts with the wall-clock time in milliseconds.
-fn made_at(file: &Id) -> u64 {
+fn created_at_us(file: &Id) -> u64 {
     file[..6].iter().fold(0, |millis, byte| millis << 8 | u64::from(*byte)) * 1_000
 }

@@ -2,8 +2,8 @@
 //! still to be written to the database.
 
 use crate::content::Reader;
-use crate::sent_log::Notes;
-use crate::shared::{Shared, database_fails};
+use crate::sent_log::SentLog;
+use crate::shared::{BatchContext, database_error};
 use engine::App;
 use engine::error::Error;
 use http::header::CONTENT_TYPE;
@@ -54,8 +54,8 @@ pub(crate) enum Outcome {
 }
 
 #[derive(Debug)]
-pub(crate) struct Work {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct BatchWork {
+    pub(crate) shared: Arc<BatchContext>,
     /// The worker's number.
     pub(crate) number: u64,
     /// The batch as it was when the worker started.
@@ -64,7 +64,7 @@ pub(crate) struct Work {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
-    pub(crate) notes: Notes,
+    pub(crate) notes: SentLog,
     /// Canceled when the worker stops. `closing` is canceled when no more lines may be sent, which `leaving` implies.
     pub(crate) leaving: CancellationToken,
     pub(crate) closing: CancellationToken,
@@ -99,7 +99,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn at(&self, stage: Stage) -> u64 {
+    pub(crate) fn lines_in_stage(&self, stage: Stage) -> u64 {
         self.stages[stage as usize]
     }
 
@@ -108,8 +108,8 @@ impl State {
     }
 }
 
-impl Work {
-    pub(crate) fn new(shared: Arc<Shared>, batch: Batch, notes: Notes, leaving: CancellationToken) -> Self {
+impl BatchWork {
+    pub(crate) fn new(shared: Arc<BatchContext>, batch: Batch, notes: SentLog, leaving: CancellationToken) -> Self {
         let kept = batch.terms.headers.iter().filter_map(|(name, value)| {
             Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value.as_bytes()).ok()?))
         });
@@ -149,7 +149,7 @@ impl Work {
         if found.is_err() {
             *key = match app.identity.secrets(&KeyRef::Id(self.batch.key_id)).await {
                 Ok((_, hashes)) => hashes.first().copied(),
-                Err(StoreError::Down(cause)) => return Err(database_fails(cause)),
+                Err(StoreError::Down(cause)) => return Err(database_error(cause)),
                 Err(_) => None,
             };
             found = app.identity.lookup_hash(key.ok_or(Error::BadKey)?).await;
@@ -157,12 +157,12 @@ impl Work {
         drop(key);
         let caller =
             found.map_err(|why| if why == LookupError::StoresDown { Error::KeysUnavailable } else { Error::BadKey })?;
-        api::batches::payer(app, caller, &self.headers).await
+        api::batches::resolve_payer(app, caller, &self.headers).await
     }
 
     /// Checks that the caller's key may use the batch's endpoint.
     pub(crate) fn check_scope(&self, caller: &Caller) -> Result<(), Error> {
-        let group = RouteGroup::of(&crate::input::route(&self.batch.terms.endpoint).ok_or(Error::Internal)?);
+        let group = RouteGroup::for_route(&crate::input::route(&self.batch.terms.endpoint).ok_or(Error::Internal)?);
         if caller.scopes.allows(group) { Ok(()) } else { Err(Error::RouteNotAllowed { group: group.as_str() }) }
     }
 
@@ -192,14 +192,14 @@ pub(crate) fn tenants(app: &App, caller: &Caller, model: &str) -> Tenants {
 
 /// The runtime state of a line that has started.
 #[derive(Debug)]
-pub(crate) struct Slot {
-    pub(crate) work: Arc<Work>,
+pub(crate) struct LineSlot {
+    pub(crate) work: Arc<BatchWork>,
     pub(crate) line: Line,
-    state: Mutex<SlotState>,
+    state: Mutex<LineSlotState>,
 }
 
 #[derive(Debug)]
-pub(crate) struct SlotState {
+pub(crate) struct LineSlotState {
     stage: Stage,
     /// The ID of the provider's batch that contains the line.
     pub(crate) remote: Option<String>,
@@ -210,26 +210,27 @@ pub(crate) struct SlotState {
     pub(crate) totals: store::batches::Totals,
 }
 
-impl Slot {
+impl LineSlot {
     /// Starts a line in the `Asking` stage. `state` must be the locked state of `work`.
-    pub(crate) fn begin(work: &Arc<Work>, state: &mut State, line: Line) -> Arc<Self> {
+    pub(crate) fn start(work: &Arc<BatchWork>, state: &mut State, line: Line) -> Arc<Self> {
         state.stages[Stage::Asking as usize] += 1;
         (state.bytes, state.started) = (state.bytes + line.bytes, state.started + 1);
         let remote = line.remote.clone().filter(|remote| !remote.is_empty());
-        let own = SlotState { stage: Stage::Asking, remote, is_noted: false, probe: None, totals: Default::default() };
+        let own =
+            LineSlotState { stage: Stage::Asking, remote, is_noted: false, probe: None, totals: Default::default() };
         Arc::new(Self { work: work.clone(), line, state: Mutex::new(own) })
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, SlotState> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, LineSlotState> {
         self.state.lock()
     }
 
     /// Moves the line to `stage`. Returns `false` if the line is already `Gone`.
-    pub(crate) fn enter(&self, stage: Stage) -> bool {
-        self.enter_if(stage, |_| true)
+    pub(crate) fn set_stage(&self, stage: Stage) -> bool {
+        self.set_stage_if(stage, |_| true)
     }
 
-    fn enter_if(&self, stage: Stage, may: impl FnOnce(&SlotState) -> bool) -> bool {
+    fn set_stage_if(&self, stage: Stage, may: impl FnOnce(&LineSlotState) -> bool) -> bool {
         let mut own = self.state();
         if own.stage == Stage::Gone || !may(&own) {
             return false;
@@ -247,14 +248,14 @@ impl Slot {
     /// Waits until the line should and can be released.
     ///
     /// A line that has been sent runs to completion. A line at a provider's batch API is kept until the worker stops.
-    pub(crate) async fn leaves(&self) {
+    pub(crate) async fn await_release(&self) {
         self.work.closing.cancelled().await;
         loop {
             let is_leaving = self.work.leaving.is_cancelled();
-            let may = |own: &SlotState| {
+            let may = |own: &LineSlotState| {
                 !matches!(own.stage, Stage::Running | Stage::Submitting) && (is_leaving || own.remote.is_none())
             };
-            if self.enter_if(Stage::Gone, may) {
+            if self.set_stage_if(Stage::Gone, may) {
                 return;
             }
             if self.state().remote.is_some() {
@@ -275,7 +276,7 @@ impl Slot {
                 Outcome::Unanswered => state.report.unanswered.push(self.line.number),
             }
         }
-        self.enter(Stage::Gone);
+        self.set_stage(Stage::Gone);
         self.work.changed.notify_one();
     }
 }

@@ -4,49 +4,49 @@
 //! times per second, the worker takes a turn at the database to write results and claim more lines.
 
 use crate::forecast::Limits;
-use crate::provider_batch::{self, Service};
-use crate::sent_log::{self, Notes};
-use crate::shared::{Shared, now};
-use crate::work::{Slot, Stage, State, Work};
+use crate::provider_batch::{self, BatchSubmitter};
+use crate::sent_log::{self, SentLog};
+use crate::shared::{BatchContext, now};
+use crate::work::{BatchWork, LineSlot, Stage, State};
 use crate::{coordinator, line};
 use jobs::Reporter;
 use ledger::model::TenantLimits;
 use std::sync::Arc;
 use std::time::Duration;
-use store::batches::{Batch, Report, SAMPLE_LINES, Turn, Worker};
+use store::batches::{Batch, Report, SAMPLE_LINES, WorkAssignment, Worker};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of lines that wait for capacity.
-const ASKING: u64 = 16;
+const QUEUED_LINES_MAX: u64 = 16;
 
 /// The maximum total size of the lines in memory.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// The interval between turns when there are updates. `LATEST` is the interval when there are none.
-const SOON: Duration = Duration::from_millis(100);
-const LATEST: Duration = Duration::from_millis(700);
+/// The interval between turns when there are updates. `IDLE_SYNC_INTERVAL` is the interval when there are none.
+const BUSY_SYNC_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_SYNC_INTERVAL: Duration = Duration::from_millis(700);
 
 /// Runs the worker until the batch finishes, the node stops or other workers declare this worker dead.
-pub(crate) async fn run(shared: Arc<Shared>, batch: Batch, leaving: CancellationToken, reporter: &Reporter) {
+pub(crate) async fn run(shared: Arc<BatchContext>, batch: Batch, leaving: CancellationToken, reporter: &Reporter) {
     // After a panic, the lines that still wait for capacity must not be sent for a worker that no longer exists.
     let _leave_on_panic = leaving.clone().drop_guard();
     let (notes, noted) = tokio::sync::mpsc::unbounded_channel();
-    let work = Arc::new(Work::new(shared, batch, Notes(notes), leaving));
+    let work = Arc::new(BatchWork::new(shared, batch, SentLog(notes), leaving));
     let noting = sent_log::write(&work.shared.store, (work.batch.id, work.number), noted);
     let beside = async { tokio::join!(start_lines(&work), noting, coordinator::run(&work)) };
-    tokio::join!(take_turns(&work, reporter), work.leaving.run_until_cancelled(beside));
+    tokio::join!(run_sync_loop(&work, reporter), work.leaving.run_until_cancelled(beside));
 }
 
-async fn start_lines(work: &Arc<Work>) {
-    let service = Arc::new(Service::default());
+async fn start_lines(work: &Arc<BatchWork>) {
+    let service = Arc::new(BatchSubmitter::default());
     loop {
         // Interactive requests go first when the node is short of CPU.
         while work.shared.app.overload.is_sustained() {
-            tokio::time::sleep(LATEST).await;
+            tokio::time::sleep(IDLE_SYNC_INTERVAL).await;
         }
-        let running_max = Limits::of_model(&work.shared.app, &work.batch.model).lines_at_once(&work.shared.config);
-        while let Some(slot) = next(work, running_max) {
+        let running_max = Limits::for_model(&work.shared.app, &work.batch.model).line_concurrency(&work.shared.config);
+        while let Some(slot) = start_next_line(work, running_max) {
             tokio::spawn(line::run(slot, service.clone()));
         }
         work.changed.notified().await;
@@ -54,42 +54,43 @@ async fn start_lines(work: &Arc<Work>) {
 }
 
 /// Starts the next line, if the worker's limits allow it.
-fn next(work: &Arc<Work>, running_max: u64) -> Option<Arc<Slot>> {
+fn start_next_line(work: &Arc<BatchWork>, running_max: u64) -> Option<Arc<LineSlot>> {
     let mut state = work.state();
     let bytes = state.ready.front()?.bytes;
     // A caller's limits reject requests instead of queuing them, so lines check the remaining capacity one at a time.
     let refuses = |limits: &TenantLimits| limits.concurrent.is_some() || limits.requests.or(limits.tokens).is_some();
-    let asking_max = if state.tenants.as_ref().is_none_or(|all| all.iter().any(refuses)) { 1 } else { ASKING };
-    let asking = state.at(Stage::Asking);
-    let running = state.at(Stage::Running);
+    let asking_max =
+        if state.tenants.as_ref().is_none_or(|all| all.iter().any(refuses)) { 1 } else { QUEUED_LINES_MAX };
+    let asking = state.lines_in_stage(Stage::Asking);
+    let running = state.lines_in_stage(Stage::Running);
     let has_room = state.is_confirmed()
         && asking < asking_max
         && asking + running < running_max
         && state.stages.iter().sum::<u64>() < running_max.max(provider_batch::LINES_MAX)
         && (state.bytes == 0 || state.bytes + bytes <= BYTES_MAX);
     let line = state.ready.pop_front_if(|_| has_room)?;
-    Some(Slot::begin(work, &mut state, line))
+    Some(LineSlot::start(work, &mut state, line))
 }
 
-async fn take_turns(work: &Work, reporter: &Reporter) {
-    let Shared { node, process, store, .. } = &*work.shared;
+async fn run_sync_loop(work: &BatchWork, reporter: &Reporter) {
+    let BatchContext { node, process, store, .. } = &*work.shared;
     let mut joins = Some(Worker { node: *node, process: *process, beat: 0 });
     // Track when the last turn ran, whether it returned lines and whether its outcome is unknown.
     let mut last = Instant::now();
     let mut got_lines = true;
     let mut is_unsure = false;
     loop {
-        if let Some(report) = report(work, got_lines, last.elapsed() >= LATEST) {
+        if let Some(report) = build_report(work, got_lines, last.elapsed() >= IDLE_SYNC_INTERVAL) {
             let holds = is_unsure.then(|| work.state().held.clone());
             let report = Report { joins, holds, ..report };
             last = Instant::now();
-            let turn = store.turn(work.batch.id, &report).await;
+            let turn = store.apply_report(work.batch.id, &report).await;
             reporter.report(&turn);
             match turn {
                 Ok(_) if report.leaves => return,
                 Ok(Some(turn)) => {
                     (joins, got_lines, is_unsure) = (None, !turn.taken.is_empty(), false);
-                    hear(work, &report, turn, last);
+                    apply_sync_result(work, &report, turn, last);
                 }
                 Ok(None) => return work.leaving.cancel(),
                 Err(cause) => {
@@ -100,17 +101,17 @@ async fn take_turns(work: &Work, reporter: &Reporter) {
                     if report.leaves && report.results.is_empty() && work.shared.app.is_draining() {
                         return;
                     }
-                    put_back(&mut work.state(), report);
-                    tokio::time::sleep(LATEST).await;
+                    requeue_report(&mut work.state(), report);
+                    tokio::time::sleep(IDLE_SYNC_INTERVAL).await;
                 }
             }
         }
-        tokio::time::sleep(SOON).await;
+        tokio::time::sleep(BUSY_SYNC_INTERVAL).await;
     }
 }
 
 /// Builds the report for the next turn, or returns `None` if no turn is needed yet.
-fn report(work: &Work, got_lines: bool, is_due: bool) -> Option<Report> {
+fn build_report(work: &BatchWork, got_lines: bool, is_due: bool) -> Option<Report> {
     let is_judged = work.progress.borrow().is_judged;
     let mut state = work.state();
     let is_away = work.leaving.is_cancelled() || state.resting.is_some_and(|until| Instant::now() < until);
@@ -123,7 +124,8 @@ fn report(work: &Work, got_lines: bool, is_due: bool) -> Option<Report> {
         });
     }
     // Claim enough lines for a turn that takes three times as long as the last turn.
-    let wanted = if is_away { 0 } else { (ASKING + 3 * state.started).saturating_sub(state.ready.len() as u64) };
+    let wanted =
+        if is_away { 0 } else { (QUEUED_LINES_MAX + 3 * state.started).saturating_sub(state.ready.len() as u64) };
     let leaves = work.leaving.is_cancelled() && state.stages.iter().all(|count| *count == 0) && state.bytes == 0;
     let Report { results, given_back, unanswered, paused, .. } = &state.report;
     let has_news = !results.is_empty() || !given_back.is_empty() || !unanswered.is_empty() || paused.is_some();
@@ -135,7 +137,7 @@ fn report(work: &Work, got_lines: bool, is_due: bool) -> Option<Report> {
     Some(Report { worker: work.number, wanted, before, leaves, now: now(), ..std::mem::take(&mut state.report) })
 }
 
-fn hear(work: &Work, said: &Report, turn: Turn, began: Instant) {
+fn apply_sync_result(work: &BatchWork, said: &Report, turn: WorkAssignment, began: Instant) {
     let progress = turn.batch.progress;
     let is_known = progress.workers.contains_key(&work.number);
     {
@@ -158,7 +160,7 @@ fn hear(work: &Work, said: &Report, turn: Turn, began: Instant) {
 }
 
 /// Requeues the updates of a failed turn, which might not have reached the database.
-fn put_back(state: &mut State, report: Report) {
+fn requeue_report(state: &mut State, report: Report) {
     state.report.results.extend(report.results);
     state.report.given_back.extend(report.given_back);
     state.report.unanswered.extend(report.unanswered);

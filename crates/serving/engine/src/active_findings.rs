@@ -4,7 +4,7 @@ use ledger::model::Scope;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use store::format::word;
+use store::format::shell_quote;
 
 /// An issue that needs an operator's attention.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +42,9 @@ impl Finding {
 
 /// The active issues. An issue that has been logged is identified by its kind and subject for as long as it lasts.
 #[derive(Debug, Default)]
-pub struct KnownFindings(Mutex<BTreeMap<(String, String), (u64, Finding)>>);
+pub struct ActiveFindings(Mutex<BTreeMap<(String, String), (u64, Finding)>>);
 
-impl KnownFindings {
+impl ActiveFindings {
     /// Replaces the active issues with `found`, which pairs each issue with its subject. Logs the issues that are new
     /// or resolved.
     pub fn update(&self, found: Vec<(String, Finding)>, wall_us: u64) {
@@ -59,13 +59,13 @@ impl KnownFindings {
             let since = before.remove(&place).map_or_else(
                 || {
                     let Finding { kind, what, next, .. } = &finding;
-                    let next = next.replace("{}", &word(&place.1));
+                    let next = next.replace("{}", &shell_quote(&place.1));
                     tracing::warn!(finding = %kind, about = %place.1, next, "{}", what.replace("{}", &place.1));
                     wall_us
                 },
                 |(since, _)| since,
             );
-            finding.since = store::format::moment(since);
+            finding.since = store::format::rfc3339(since);
             known.insert(place, (since, finding));
         }
         for (kind, about) in before.into_keys() {
@@ -82,7 +82,7 @@ impl KnownFindings {
     }
 
     /// Returns all issues, each paired with its subject.
-    pub fn table(&self) -> Vec<(String, Finding)> {
+    pub fn with_subjects(&self) -> Vec<(String, Finding)> {
         let known = self.0.lock();
         known.iter().map(|((_, about), (_, finding))| (about.clone(), finding.clone())).collect()
     }
@@ -109,7 +109,7 @@ mod tests {
         };
         let slow = finding("provider_slow", "warning");
         let down = finding("database_down", "critical");
-        let known = KnownFindings::default();
+        let known = ActiveFindings::default();
         known.update(vec![("a".to_owned(), slow.clone())], 1_000_000);
         let twice = slow.clone();
         known.update(vec![("a".to_owned(), slow), ("a".to_owned(), twice), (String::new(), down)], 9_000_000);

@@ -19,13 +19,13 @@ pub mod waiting;
 pub use pool_and_target::AlternativeTargets;
 pub use renewal::ExpiredAdmission;
 pub use sessions::Session;
-pub use start::{NodeLedger, Options, Seed, StartError};
+pub use start::{NodeLedger, Options, PoolSeed, StartError};
 
-pub use crate::rejection::{LimitOwner, Refusal, Shortfall};
+pub use crate::rejection::{LimitOwner, Rejection, Shortfall};
 use base::clock;
 use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};
-use ledger::model::{Counted, Epoch, Incarnation, Spend, TenantLimits};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, Spend, TenantLimits};
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -33,11 +33,11 @@ use std::time::Duration;
 use waiting::{QueuePlace, SharedAdmission};
 
 /// The time that startup waits for the cluster to have a leader before the node starts serving without one.
-const START_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request for admission.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct AdmissionRequest {
     /// The pool's name, which is used to look up the pool ID for `request`.
     pub pool: Arc<str>,
     /// The maximum time that the request may wait in the queue.
@@ -52,7 +52,7 @@ pub struct Ask {
 
 /// The way in which a request was admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Path {
+pub enum AdmissionPath {
     /// Admitted in memory, under this node's lease.
     Local,
     /// Admitted by the ledger without queueing.
@@ -65,9 +65,9 @@ pub enum Path {
 ///
 /// Dropping this value before the request is sent releases the whole reservation. Dropping it afterward charges the
 /// whole reservation.
-pub struct Admitted {
+pub struct AdmissionPermit {
     /// The way in which the request was admitted.
-    pub path: Path,
+    pub path: AdmissionPath,
     /// The time that the request waited for admission.
     pub wait: Duration,
     /// The request's position when it entered the queue, starting at 1.
@@ -89,21 +89,21 @@ pub struct Admitted {
     /// The pool's tokens that this node has spent under that lease, including this request's tokens.
     pub spent: u64,
     /// The quotas that the request counts toward.
-    pub counted: Counted,
+    pub counted: CountedQuotas,
     held: Option<(Arc<SharedAdmission>, Ticket)>,
     sent: bool,
     /// The admission for the target, if the target has its own limits.
-    of_target: Option<Box<Admitted>>,
+    of_target: Option<Box<AdmissionPermit>>,
 }
 
-impl Admitted {
+impl AdmissionPermit {
     /// Combines the pool's admission with the target's admission.
     ///
     /// `waited` is the total wait for both. It is set if either the pool or the target had no capacity at first.
-    fn beside(mut self, of_target: Self, waited: Option<Duration>) -> Self {
+    fn combine(mut self, of_target: Self, waited: Option<Duration>) -> Self {
         self.wait = waited.unwrap_or(self.wait + of_target.wait);
-        if of_target.path == Path::Queued || waited.is_some() {
-            self.path = Path::Queued;
+        if of_target.path == AdmissionPath::Queued || waited.is_some() {
+            self.path = AdmissionPath::Queued;
         }
         self.queue_position = self.queue_position.or(of_target.queue_position);
         self.of_target = Some(Box::new(of_target));
@@ -118,16 +118,16 @@ impl Admitted {
     /// Returns whether the request head may be written now (rule g), and if so marks the request as sent. Otherwise,
     /// the request must be admitted again.
     pub fn may_send(&mut self) -> bool {
-        self.note_sent(self.is_all_in_time());
+        self.set_sent(self.is_fully_valid());
         self.sent
     }
 
     /// Marks the request as sent because it already has a response.
-    pub(crate) fn note_answered(&mut self) {
-        self.note_sent(true);
+    pub(crate) fn mark_responded(&mut self) {
+        self.set_sent(true);
     }
 
-    fn note_sent(&mut self, sent: bool) {
+    fn set_sent(&mut self, sent: bool) {
         self.sent = sent;
         if let Some(of_target) = &mut self.of_target {
             of_target.sent = sent;
@@ -135,18 +135,18 @@ impl Admitted {
     }
 
     /// Returns whether the admission is still valid for both the pool and the target.
-    pub fn is_all_in_time(&self) -> bool {
-        self.is_in_time() && self.of_target.as_deref().is_none_or(Self::is_in_time)
+    pub fn is_fully_valid(&self) -> bool {
+        self.is_valid() && self.of_target.as_deref().is_none_or(Self::is_valid)
     }
 
-    fn is_in_time(&self) -> bool {
-        self.held.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.may_send(clock_now(), ticket))
+    fn is_valid(&self) -> bool {
+        self.held.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.can_send(clock_now(), ticket))
     }
 
     /// Settles the reservation with the request's actual usage.
     pub fn settle(mut self, used: Spend) {
         if let Some((shared, ticket)) = self.held.take() {
-            shared.with(|state| state.holder.settle(ticket, used));
+            shared.with_state(|state| state.holder.settle(ticket, used));
         }
         if let Some(of_target) = self.of_target.take() {
             of_target.settle(used);
@@ -154,18 +154,18 @@ impl Admitted {
     }
 }
 
-impl Drop for Admitted {
+impl Drop for AdmissionPermit {
     fn drop(&mut self) {
         let Some((shared, ticket)) = self.held.take() else { return };
         let used = self.sent.then_some(self.spend);
-        shared.with(|state| match used {
+        shared.with_state(|state| match used {
             Some(used) => state.holder.settle(ticket, used),
-            None => state.holder.give_back(ticket),
+            None => state.holder.release(ticket),
         });
     }
 }
 
-impl fmt::Debug for Admitted {
+impl fmt::Debug for AdmissionPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Admitted").field("path", &self.path).field("spend", &self.spend).finish_non_exhaustive()
     }
@@ -180,7 +180,7 @@ pub struct Admission {
 
 impl Admission {
     /// Creates an `Admission` with scheduling disabled, which ignores limits and queues.
-    pub fn off() -> Self {
+    pub fn disabled() -> Self {
         Self { shared: None }
     }
 
@@ -203,10 +203,10 @@ impl Admission {
     /// Waits until the request is admitted or rejected. Dropping the future removes the request from the queue.
     ///
     /// # Errors
-    /// Returns a [`Refusal`] if the request is rejected.
-    pub async fn admit(&self, ask: Ask) -> Result<Admitted, Refusal> {
-        let Some(shared) = &self.shared else { return Ok(passed(ask.request.spend)) };
-        let (request, place) = match Self::ask_holder(shared, &ask)? {
+    /// Returns a [`Rejection`] if the request is rejected.
+    pub async fn admit(&self, ask: AdmissionRequest) -> Result<AdmissionPermit, Rejection> {
+        let Some(shared) = &self.shared else { return Ok(unlimited_permit(ask.request.spend)) };
+        let (request, place) = match Self::admit_or_enqueue(shared, &ask)? {
             ControlFlow::Break(admitted) => return Ok(admitted),
             ControlFlow::Continue(waiting) => waiting,
         };
@@ -214,8 +214,11 @@ impl Admission {
     }
 
     /// Works like [`Self::admit`], but queues the request before the future is polled.
-    fn start_admission(shared: &Arc<SharedAdmission>, ask: Ask) -> impl Future<Output = Result<Admitted, Refusal>> {
-        let asked = Self::ask_holder(shared, &ask);
+    fn start_admission(
+        shared: &Arc<SharedAdmission>,
+        ask: AdmissionRequest,
+    ) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
+        let asked = Self::admit_or_enqueue(shared, &ask);
         async move {
             match asked? {
                 ControlFlow::Break(admitted) => Ok(admitted),
@@ -227,50 +230,55 @@ impl Admission {
     /// Admits the request in memory or queues it.
     ///
     /// This function is separate from `wait` so that its local variables do not take up space in the waiting future.
-    fn ask_holder(
+    fn admit_or_enqueue(
         shared: &Arc<SharedAdmission>,
-        ask: &Ask,
-    ) -> Result<ControlFlow<Admitted, (Request, QueuePlace)>, Refusal> {
-        let release = ask.request.tenants.iter().map(TenantLimits::since_release).max().unwrap_or(1);
+        ask: &AdmissionRequest,
+    ) -> Result<ControlFlow<AdmissionPermit, (Request, QueuePlace)>, Rejection> {
+        let release = ask.request.tenants.iter().map(TenantLimits::min_release).max().unwrap_or(1);
         if release > 1 && !shared.has_release(release) {
             tracing::error!(
                 "this API key has a limit that cannot be enforced until the cluster upgrade is finalized; run \
                  `gateway cluster upgrade finalize`"
             );
-            return Err(Refusal::UpgradePending);
+            return Err(Rejection::UpgradePending);
         }
-        let asked = shared.with(|state| {
+        let asked = shared.with_state(|state| {
             ask.renews.iter().for_each(|expired| expired.release(&mut state.holder));
             let request = Request { pool: state.pool(&ask.pool)?, ..ask.request.clone() };
             let decision = state.holder.admit(clock_now(), &request);
             let place = match decision {
                 Decision::Wait(id) => {
                     state.holder.backdate(id, u64::try_from(ask.waited.as_micros()).unwrap_or(u64::MAX));
-                    Some(shared.take_place(state, id, &request, ask.renews.is_some()))
+                    Some(shared.enqueue(state, id, &request, ask.renews.is_some()))
                 }
                 _ => None,
             };
             Some((request, decision, place))
         });
         let Some((request, decision, place)) = asked else {
-            return Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) });
+            return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) });
         };
         if let Some(place) = place {
             return Ok(ControlFlow::Continue((request, place?)));
         }
         match decision {
-            Decision::Go(ticket) => {
-                Ok(ControlFlow::Break(granted(shared, Path::Local, Duration::ZERO, request.spend, ticket, None)))
-            }
-            Decision::Never { dimension, most } => Err(Refusal::NeverFits { dimension, most, of: LimitOwner::Model }),
-            Decision::NoPool | Decision::Wait(_) => Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) }),
+            Decision::Go(ticket) => Ok(ControlFlow::Break(granted_permit(
+                shared,
+                AdmissionPath::Local,
+                Duration::ZERO,
+                request.spend,
+                ticket,
+                None,
+            ))),
+            Decision::Never { dimension, most } => Err(Rejection::NeverFits { dimension, most, of: LimitOwner::Model }),
+            Decision::NoPool | Decision::Wait(_) => Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) }),
         }
     }
 }
 
 /// Returns this machine's boot clock reading as the ledger's time type.
-pub fn clock_now() -> ledger::time::Boot {
-    ledger::time::Boot(clock::boot_us())
+pub fn clock_now() -> ledger::time::BootTime {
+    ledger::time::BootTime(clock::boot_us())
 }
 
 /// Waits in the queue for a decision. Any early exit gives up the request's place in the queue.
@@ -279,7 +287,7 @@ async fn wait(
     max_wait: Duration,
     request: &Request,
     mut place: QueuePlace,
-) -> Result<Admitted, Refusal> {
+) -> Result<AdmissionPermit, Rejection> {
     let began_us = clock::boot_us();
     let outcome = tokio::time::timeout(max_wait, place.outcome()).await;
     let wait = Duration::from_micros(clock::boot_us().saturating_sub(began_us));
@@ -287,39 +295,43 @@ async fn wait(
         Ok(Some(outcome)) => outcome,
         // The pool was removed, or its limit was lowered below the size of the request.
         Ok(None) => {
-            let limit = shared.lock().holder.never_fits(request);
+            let limit = shared.lock().holder.exceeded_limit(request);
             return Err(match limit {
-                Some((dimension, most)) => Refusal::NeverFits { dimension, most, of: LimitOwner::Model },
-                None => Refusal::Unavailable { retry_after: Duration::from_secs(1) },
+                Some((dimension, most)) => Rejection::NeverFits { dimension, most, of: LimitOwner::Model },
+                None => Rejection::Unavailable { retry_after: Duration::from_secs(1) },
             });
         }
-        Err(_) => return Err(place.timeout(request)),
+        Err(_) => return Err(place.timeout_rejection(request)),
     };
     match outcome {
         WaitOutcome::Granted { ticket, position, aged } => {
             if aged {
                 shared.count_aged();
             }
-            let path = if position.is_some() || ticket.is_without_lease() { Path::Queued } else { Path::Direct };
-            Ok(granted(shared, path, wait, request.spend, ticket, position))
+            let path = if position.is_some() || ticket.is_without_lease() {
+                AdmissionPath::Queued
+            } else {
+                AdmissionPath::Direct
+            };
+            Ok(granted_permit(shared, path, wait, request.spend, ticket, position))
         }
         WaitOutcome::Refused { scope, dimension, retry, retry_us } => {
-            Err(shared.refusal(scope, dimension, retry, Duration::from_micros(retry_us)))
+            Err(shared.rejection(scope, dimension, retry, Duration::from_micros(retry_us)))
         }
     }
 }
 
-fn granted(
+fn granted_permit(
     shared: &Arc<SharedAdmission>,
-    path: Path,
+    path: AdmissionPath,
     wait: Duration,
     spend: Spend,
     ticket: Ticket,
     queue_position: Option<u32>,
-) -> Admitted {
-    let left = ticket.left();
+) -> AdmissionPermit {
+    let left = ticket.remaining_quota();
     let RemainingQuota { quota: quota_remaining, budget: budget_remaining, session: session_remaining, counted } = left;
-    Admitted {
+    AdmissionPermit {
         path,
         wait,
         queue_position,
@@ -330,7 +342,7 @@ fn granted(
         incarnation: shared.incarnation(),
         reservation: ticket.reservation().unwrap_or(0),
         epoch: ticket.epoch(),
-        spent: ticket.spent(),
+        spent: ticket.tokens_spent(),
         counted,
         held: Some((shared.clone(), ticket)),
         sent: false,
@@ -338,9 +350,9 @@ fn granted(
     }
 }
 
-fn passed(spend: Spend) -> Admitted {
-    Admitted {
-        path: Path::Local,
+fn unlimited_permit(spend: Spend) -> AdmissionPermit {
+    AdmissionPermit {
+        path: AdmissionPath::Local,
         wait: Duration::ZERO,
         queue_position: None,
         quota_remaining: None,
@@ -351,7 +363,7 @@ fn passed(spend: Spend) -> Admitted {
         reservation: 0,
         epoch: Epoch::default(),
         spent: 0,
-        counted: Counted::default(),
+        counted: CountedQuotas::default(),
         held: None,
         sent: false,
         of_target: None,

@@ -1,29 +1,29 @@
 //! The node-wide state that requests need. It is assembled once at startup and shared by all requests.
 
-use crate::active_findings::KnownFindings;
+use crate::active_findings::ActiveFindings;
 use crate::admission::Admission;
-use crate::attempts::{Retries, RoutingPolicy};
+use crate::attempts::{RetrySettings, RoutingPolicy};
 use crate::body::BodyLimits;
-use crate::cache_settings::Caches;
+use crate::cache_settings::CacheSettings;
 use crate::circuits::Circuits;
-use crate::decisions::Decisions;
-use crate::duplicate_instances::Doubles;
-use crate::encrypted_conversations::SealedConversations;
-use crate::limit_status::Board;
+use crate::decisions::DecisionRecorder;
+use crate::duplicate_instances::DuplicateInstances;
+use crate::encrypted_conversations::EncryptedConversations;
+use crate::limit_status::LimitStatus;
 use crate::marketplace::Marketplace;
 use crate::metrics::Metrics;
 use crate::overload::Overload;
-use crate::priority::{Priorities, TimedPriorities};
-use crate::rejected_requests::RefusedRequests;
+use crate::priority::{Priorities, ScheduledPriorities};
+use crate::rejected_requests::RejectedRequests;
 use crate::replicas::Replicas;
-use crate::response_store::Answers;
+use crate::response_store::ResponseStoreHandle;
 use crate::routing::{BadPool, Pools};
 use crate::running_calls::RunningCalls;
 use crate::screening::Firewall;
 use crate::screening::counts::{CountShipper, Counts};
 use crate::screening::services::Services;
 use crate::traces::Traces;
-use crate::upstream::{Client, HeldBack};
+use crate::upstream::{Client, WithheldHeaders};
 use crate::webhook::Webhook;
 use futures_util::future::BoxFuture;
 use gateway_config::Config;
@@ -52,13 +52,13 @@ pub struct Parts {
     /// The journal in which usage is recorded.
     pub journal: Journal,
     /// The read-only view of the ledger.
-    pub board: Arc<dyn Board>,
+    pub board: Arc<dyn LimitStatus>,
     /// The token prices.
     pub prices: Arc<dyn Prices>,
     /// The circuit breakers of the targets.
     pub circuits: Circuits,
     /// The responses stored under idempotency keys.
-    pub answers: Answers,
+    pub answers: ResponseStoreHandle,
     /// The directory for temporarily storing uploaded files.
     pub uploads: PathBuf,
     /// The marketplace for buying and selling capacity.
@@ -66,7 +66,7 @@ pub struct Parts {
     /// Metrics, with one histogram for each of `scheduling.priority_levels`.
     pub metrics: Arc<Metrics>,
     /// The detected duplicates of this cluster or its nodes.
-    pub doubles: Doubles,
+    pub doubles: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
 }
@@ -89,25 +89,25 @@ pub enum StartError {
 }
 
 /// A callback that loads the cluster's current models.
-pub type AskForModels = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+pub type ModelLoader = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The gateway state of one node.
 pub struct App {
     /// The node's ID as a header value.
     pub node: HeaderValue,
     pub admission: Admission,
-    pub answers: Answers,
+    pub answers: ResponseStoreHandle,
     /// The response cache settings of API keys and teams.
-    pub caches: Arc<Caches>,
+    pub caches: Arc<CacheSettings>,
     /// The service that looks up API keys and authenticates callers.
     pub identity: Identity,
     /// The journal in which usage is recorded.
     pub journal: Journal,
     /// The read-only view of the ledger.
-    pub board: Arc<dyn Board>,
+    pub board: Arc<dyn LimitStatus>,
     pub metrics: Arc<Metrics>,
     /// The detected duplicates of this cluster or its nodes.
-    pub doubles: Doubles,
+    pub doubles: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
     /// The models and the targets that serve them.
@@ -118,10 +118,10 @@ pub struct App {
     /// The HTTP client for providers.
     pub client: Client,
     /// The client headers that are never forwarded to a provider.
-    pub held_back: HeldBack,
+    pub held_back: WithheldHeaders,
     /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
-    pub responses: SealedConversations,
+    pub responses: EncryptedConversations,
     pub responses_config: gateway_config::Responses,
     pub tool_loops: gateway_config::ToolLoops,
     /// The settings for budget reservations.
@@ -131,7 +131,7 @@ pub struct App {
     pub ids: RequestIds,
     pub priorities: Priorities,
     /// The priorities that schedules set.
-    pub timed_priorities: TimedPriorities,
+    pub timed_priorities: ScheduledPriorities,
     pub queue_wait: Duration,
     pub queue_wait_max: Duration,
     pub bodies: BodyLimits,
@@ -143,19 +143,19 @@ pub struct App {
     pub firewall_services: Arc<Services>,
     pub traces: Traces,
     /// The recently rejected requests.
-    pub refused: RefusedRequests,
+    pub refused: RejectedRequests,
     /// Counts of unsent requests, for usage reports.
     pub rejections: store::usage::Rejections,
     /// The writer that records admission decisions in the journal.
-    pub decisions: Decisions,
+    pub decisions: DecisionRecorder,
     /// The upstream requests that are in flight.
     pub running: RunningCalls,
     /// The node's active issues.
-    pub findings: KnownFindings,
+    pub findings: ActiveFindings,
     /// Notices that need an operator's attention but are not component failures, by kind.
     notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
     /// The callback that loads models that the cluster has but this node does not have yet.
-    late_models: OnceLock<AskForModels>,
+    late_models: OnceLock<ModelLoader>,
     /// The handler for other nodes' requests about files and batches. It is set once at startup.
     pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
     /// The time at which this process started.
@@ -179,13 +179,13 @@ impl App {
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
             answers: parts.answers,
-            caches: Caches::new(parts.identity.clone(), parts.metrics.registry())?,
-            responses: SealedConversations::new(parts.identity.clone(), firewall.clone()),
+            caches: CacheSettings::new(parts.identity.clone(), parts.metrics.registry())?,
+            responses: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
             responses_config: config.responses.clone(),
             tool_loops: config.tool_loops.clone(),
             budgets: config.budgets,
             identity: parts.identity,
-            decisions: Decisions::new(parts.journal.clone(), config.usage.decisions_days > 0),
+            decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
             journal: parts.journal,
             board: parts.board,
             firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
@@ -195,28 +195,28 @@ impl App {
             replicas: Replicas::default(),
             prices: parts.prices,
             routing_policy: RoutingPolicy {
-                retries: Retries::new(&config.upstream),
+                retries: RetrySettings::new(&config.upstream),
                 circuits: parts.circuits,
                 mode: config.routing.work_mode,
             },
             firewall_services: Arc::new(Services::new(client.clone(), config.cloud_variables.clone())),
             client,
-            held_back: HeldBack::default(),
+            held_back: WithheldHeaders::default(),
             marketplace: parts.marketplace,
             doubles: parts.doubles,
             webhook: parts.webhook,
             ids: RequestIds::new().map_err(StartError::Random)?,
-            priorities: Priorities::of(&config.scheduling),
-            timed_priorities: TimedPriorities::default(),
+            priorities: Priorities::from_config(&config.scheduling),
+            timed_priorities: ScheduledPriorities::default(),
             queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
             queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
             bodies: BodyLimits::new(&config.http, parts.uploads),
             firewall,
             traces: Traces::start(&config.traces, &jobs).map_err(StartError::Client)?,
-            refused: RefusedRequests::default(),
+            refused: RejectedRequests::default(),
             rejections: store::usage::Rejections::default(),
             running: RunningCalls::default(),
-            findings: KnownFindings::default(),
+            findings: ActiveFindings::default(),
             notices: RwLock::default(),
             late_models: OnceLock::new(),
             batch_peer: OnceLock::new(),
@@ -235,13 +235,13 @@ impl App {
     pub fn renew_tokens(self: &Arc<Self>) {
         self.jobs().supervise(Job::new("cloud-targets"), self.clone(), |app, reporter| {
             Box::pin(async move {
-                let mut changes = app.pools.changes();
+                let mut changes = app.pools.subscribe();
                 loop {
                     app.pools
                         .all()
                         .iter()
                         .flat_map(|pool| &pool.targets)
-                        .for_each(|target| app.client.keep_fresh(target));
+                        .for_each(|target| app.client.start_token_renewal(target));
                     reporter.success();
                     if changes.changed().await.is_err() {
                         return;
@@ -254,7 +254,7 @@ impl App {
     /// Returns whether admission decisions are recorded at the boot clock time `now_us`. Builds before the third
     /// release cannot read a journal that contains decisions.
     pub fn writes_decisions(&self, now_us: u64) -> bool {
-        self.decisions.are_written(now_us) && self.admission.has_release(3)
+        self.decisions.is_recording(now_us) && self.admission.has_release(3)
     }
 
     /// Sends the pending traces, if the collector responds.
@@ -269,7 +269,7 @@ impl App {
     }
 
     /// Sets the callback that runs before a model is reported as unknown.
-    pub fn ask_for_models(&self, ask: AskForModels) {
+    pub fn set_model_loader(&self, ask: ModelLoader) {
         // The callback is set only once, at startup.
         let _ = self.late_models.set(ask);
     }

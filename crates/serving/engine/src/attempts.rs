@@ -9,14 +9,14 @@ mod regions;
 mod repeats;
 mod replicas;
 
-pub use repeats::{Repeat, Repeats};
+pub use repeats::{ResendCounts, ResendReason};
 pub use replicas::ReplicaAttempts;
 
 use crate::admission::{Admission, AlternativeTargets};
 use crate::circuits::{CircuitStatus, Circuits, Probe};
 use crate::error::Error;
-use crate::metrics::RequestEnd;
-use crate::routing::{Pool, Seals, Target, Trial};
+use crate::metrics::RequestOutcome;
+use crate::routing::{Pool, SignatureOrigin, Target, TrialPermit};
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::conversation::Conversation;
@@ -28,14 +28,14 @@ use tokio::time::Instant;
 
 /// The retry settings for all pools.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Retries {
+pub(crate) struct RetrySettings {
     max: u32,
     same_target_max: u32,
     backoff: Duration,
     backoff_max: Duration,
 }
 
-impl Retries {
+impl RetrySettings {
     pub(crate) fn new(config: &gateway_config::Upstream) -> Self {
         Self {
             max: config.retries_max,
@@ -58,14 +58,14 @@ impl Retries {
 /// The routing settings and state for all pools.
 #[derive(Clone, Debug)]
 pub struct RoutingPolicy {
-    pub(crate) retries: Retries,
+    pub(crate) retries: RetrySettings,
     pub circuits: Circuits,
     pub mode: WorkMode,
 }
 
 /// A request's requirements for a target.
 #[derive(Clone, Copy, Debug)]
-pub struct Needs {
+pub struct TargetRequirements {
     pub wire: Wire,
     pub tokens: u64,
     /// The time that the request may queue in the gateway while a provider is at its rate limit, or `None` if the
@@ -85,7 +85,7 @@ pub struct ChosenTarget {
     /// Whether the model has other targets.
     has_others: bool,
     /// Permission to test the target, if it has become unresponsive.
-    pub trial: Option<Arc<Trial>>,
+    pub trial: Option<Arc<TrialPermit>>,
 }
 
 /// The chosen target and its alternatives, for a request that needs capacity at any one of them.
@@ -94,7 +94,7 @@ pub struct Targets<'a> {
     pub attempts: &'a mut Attempts,
     pub pool: &'a Pool,
     pub routing_policy: &'a RoutingPolicy,
-    pub needs: Needs,
+    pub needs: TargetRequirements,
     pub chosen: &'a mut ChosenTarget,
 }
 
@@ -104,7 +104,7 @@ impl AlternativeTargets for Targets<'_> {
     }
 
     fn try_next(&mut self) -> bool {
-        let other = self.attempts.beside(self.pool, self.routing_policy, self.needs, self.chosen);
+        let other = self.attempts.choose_alternative(self.pool, self.routing_policy, self.needs, self.chosen);
         other.map(|other| *self.chosen = other).is_some()
     }
 }
@@ -114,7 +114,7 @@ impl ChosenTarget {
     /// model's limits.
     pub fn own_pool(&self, admission: &Admission) -> Option<Arc<str>> {
         let Target { own_pool, provider_pool, .. } = &*self.target;
-        let of_provider = || self.has_others && admission.knows(provider_pool);
+        let of_provider = || self.has_others && admission.has_pool(provider_pool);
         own_pool.clone().or_else(|| of_provider().then(|| provider_pool.clone()))
     }
 }
@@ -124,7 +124,7 @@ impl ChosenTarget {
 pub struct FinalFailure {
     pub response: Result<Response<Bytes>, Error>,
     /// The outcome of the request, if it was sent upstream.
-    pub ended: Option<RequestEnd>,
+    pub ended: Option<RequestOutcome>,
 }
 
 /// The attempts that one request has made so far.
@@ -132,7 +132,7 @@ pub struct FinalFailure {
 pub struct Attempts {
     /// The number of upstream requests, across all pools.
     pub calls: u8,
-    pub repeats: Repeats,
+    pub repeats: ResendCounts,
     pub replicas: ReplicaAttempts,
     /// The remaining fallback models.
     fallback: std::vec::IntoIter<Arc<str>>,
@@ -141,9 +141,9 @@ pub struct Attempts {
     /// Whether the response is streamed.
     pub streamed: bool,
     /// The account that signed the conversation's reasoning blocks, if known.
-    seals: Option<Seals>,
+    seals: Option<SignatureOrigin>,
     /// The regions that the request is restricted to.
-    bound: Option<Box<regions::Bound>>,
+    bound: Option<Box<regions::RegionRestriction>>,
     /// The only target that may serve the request, regardless of the pool's targets.
     only: Option<Arc<Target>>,
     /// The request's position in the current pool's target rotation.
@@ -174,7 +174,7 @@ impl Attempts {
     }
 
     /// Starts routing a request that can only go to `target`.
-    pub fn only(target: Arc<Target>) -> Self {
+    pub fn for_target(target: Arc<Target>) -> Self {
         Self { only: Some(target), ..Self::default() }
     }
 
@@ -189,8 +189,8 @@ impl Attempts {
         *self.deadline.get_or_insert_with(|| Instant::now() + request_max)
     }
 
-    fn probes(&self, target: &str) -> bool {
-        self.probe.as_ref().is_some_and(|(probed, probe)| **probed == *target && probe.may_go())
+    fn is_probing(&self, target: &str) -> bool {
+        self.probe.as_ref().is_some_and(|(probed, probe)| **probed == *target && probe.may_send())
     }
 
     /// Checks the target's circuit breaker after the request has been admitted. If the circuit is open, the request can
@@ -198,14 +198,14 @@ impl Attempts {
     ///
     /// # Errors
     /// Returns [`Error::CircuitOpen`] if the circuit has opened in the meantime or another request holds the probe.
-    pub async fn pass(
+    pub async fn check_circuit(
         &mut self,
         chosen: &ChosenTarget,
         circuits: &Circuits,
         request_max: Duration,
     ) -> Result<Option<Probe>, Error> {
         let name = &chosen.target.name;
-        if self.probes(name) {
+        if self.is_probing(name) {
             return Ok(self.probe.take().map(|(_, probe)| probe));
         }
         // An expired probe must be released, or no other probe is granted until this request ends.
@@ -213,7 +213,7 @@ impl Attempts {
         match circuits.status(name) {
             CircuitStatus::Closed => Ok(None),
             CircuitStatus::Open(retry_after) => Err(Error::CircuitOpen { retry_after }),
-            CircuitStatus::ProbeDue => match circuits.ask(name, request_max).await {
+            CircuitStatus::ProbeDue => match circuits.acquire_probe(name, request_max).await {
                 Some(probe) => Ok(Some(probe)),
                 None => Err(Error::CircuitOpen { retry_after: Duration::from_secs(1) }),
             },
@@ -221,29 +221,29 @@ impl Attempts {
     }
 
     /// Records that a target responded, so that the conversation continues on that target.
-    pub fn answered(&self, pool: &Pool, chosen: &ChosenTarget) {
+    pub fn record_response(&self, pool: &Pool, chosen: &ChosenTarget) {
         if let Some(conversation) = self.conversation {
-            pool.sticky_targets.note(conversation.answered.unwrap_or(conversation.begun), chosen.number);
+            pool.sticky_targets.record(conversation.answered.unwrap_or(conversation.begun), chosen.number);
             if let Some((accounts, account)) = pool.accounts.as_ref().zip(chosen.target.account.as_ref()) {
-                accounts.note(conversation, account);
+                accounts.record(conversation, account);
             }
         }
     }
 
     /// Returns whether `target` would reject the signatures of the conversation's reasoning blocks because they come
     /// from another provider account.
-    pub fn has_seals_foreign_to(&self, target: &Target) -> bool {
+    pub fn has_foreign_signatures(&self, target: &Target) -> bool {
         let account = target.account.as_ref();
-        self.seals.as_ref().zip(account).is_some_and(|(seals, account)| seals.are_foreign_to(account))
+        self.seals.as_ref().zip(account).is_some_and(|(seals, account)| seals.is_foreign_to(account))
     }
 
     /// Keeps the probe of an unsent request for the next attempt.
-    pub fn keep(&mut self, chosen: &ChosenTarget, probe: Option<Probe>) {
+    pub fn keep_probe(&mut self, chosen: &ChosenTarget, probe: Option<Probe>) {
         self.probe = probe.map(|probe| (chosen.target.name.clone(), probe));
     }
 
     /// Records a failed attempt that can be retried.
-    pub fn failed(&mut self, chosen: &ChosenTarget, failed: FinalFailure) {
+    pub fn record_failure(&mut self, chosen: &ChosenTarget, failed: FinalFailure) {
         self.replicas.failed.extend(self.replicas.at.take().map(|replica| replica.id));
         if self.has_called() {
             self.retries += 1;
@@ -273,9 +273,9 @@ impl Attempts {
     }
 
     /// Records that the chosen target cannot serve this request, and the reason.
-    pub fn unfit(&mut self, chosen: &ChosenTarget, error: Error) {
+    pub fn mark_ineligible(&mut self, chosen: &ChosenTarget, error: Error) {
         self.unfit.push(chosen.number);
-        bar(&mut self.barred, error);
+        keep_soonest_retry(&mut self.barred, error);
     }
 
     /// Advances to the next fallback model and returns its name.
@@ -299,8 +299,8 @@ impl Attempts {
         let now = Instant::now();
         let is_well = |target: &Target| {
             circuits.status(&target.name) == CircuitStatus::Closed
-                && target.responsiveness.silence(now).is_none()
-                && self.outside(target).is_none()
+                && target.responsiveness.stall_duration(now).is_none()
+                && self.region_error(target).is_none()
         };
         let mut others = pool.targets.iter().enumerate().filter(|(number, _)| *number != chosen.number);
         !self.fallback.as_slice().is_empty()
@@ -308,7 +308,7 @@ impl Attempts {
     }
 
     /// Returns whether a failed attempt could be retried.
-    pub fn has_others(&self, pool: &Pool, routing_policy: &RoutingPolicy) -> bool {
+    pub fn can_retry(&self, pool: &Pool, routing_policy: &RoutingPolicy) -> bool {
         self.has_choice(pool) || pool.replicas.is_some() || routing_policy.retries.same_target_max > 0
     }
 
@@ -319,7 +319,7 @@ impl Attempts {
 
     /// Returns the failure for a request that was denied capacity. An earlier upstream failure takes precedence because
     /// it is more informative.
-    pub fn refused(&mut self, error: Error) -> FinalFailure {
+    pub fn admission_failure(&mut self, error: Error) -> FinalFailure {
         self.failed.take().map_or(FinalFailure { response: Err(error), ended: None }, |failed| *failed)
     }
 
@@ -335,7 +335,7 @@ impl Attempts {
 ///
 /// A reason without a retry delay has lower precedence. A target outside the request's regions is always replaced as
 /// the reason.
-fn bar(barred: &mut Option<Error>, error: Error) {
+fn keep_soonest_retry(barred: &mut Option<Error>, error: Error) {
     let after = |error: &Error| error.retry_after().unwrap_or(Duration::MAX);
     if barred.as_ref().is_none_or(|known| after(&error) < after(known) || matches!(known, Error::OutsideRegions { .. }))
     {
@@ -361,18 +361,19 @@ mod tests {
         Pools::new(&config).unwrap().find("m").unwrap().pool
     }
 
-    const NEEDS: Needs = Needs { wire: Wire::Chat, tokens: 1, waits_here: None, bars_suppliers: None };
+    const NEEDS: TargetRequirements =
+        TargetRequirements { wire: Wire::Chat, tokens: 1, waits_here: None, bars_suppliers: None };
 
     fn routing_policy(same_target_max: u32) -> RoutingPolicy {
         let upstream = gateway_config::Upstream {
             same_target_retries_max: same_target_max,
             ..gateway_config::Upstream::default()
         };
-        RoutingPolicy { retries: Retries::new(&upstream), circuits: Circuits::off(), mode: WorkMode::Auto }
+        RoutingPolicy { retries: RetrySettings::new(&upstream), circuits: Circuits::disabled(), mode: WorkMode::Auto }
     }
 
     fn failed() -> FinalFailure {
-        FinalFailure { response: Err(Error::UpstreamCut), ended: Some(RequestEnd::Cut) }
+        FinalFailure { response: Err(Error::UpstreamCut), ended: Some(RequestOutcome::Cut) }
     }
 
     /// Returns the targets that are tried for a request that always fails.
@@ -381,7 +382,7 @@ mod tests {
         let mut called = Vec::new();
         while let Some(chosen) = attempts.choose(pool, routing_policy, NEEDS) {
             called.push(chosen.number);
-            attempts.failed(&chosen, failed());
+            attempts.record_failure(&chosen, failed());
         }
         called
     }
@@ -402,7 +403,7 @@ mod tests {
             let mut attempts = Attempts::new(&pool);
             attempts.conversation = Some(Conversation { begun, answered });
             let chosen = attempts.choose(&pool, &routing_policy, NEEDS).unwrap();
-            attempts.answered(&pool, &chosen);
+            attempts.record_response(&pool, &chosen);
             (attempts, chosen)
         };
         let served = |begun: u64, answered: Option<u64>| serve(begun, answered).1.number;
@@ -416,7 +417,7 @@ mod tests {
             assert_eq!((served(7, Some(71)), served(7, Some(72))), (first, second));
         }
         let (mut attempts, chosen) = serve(7, Some(71));
-        attempts.failed(&chosen, failed());
+        attempts.record_failure(&chosen, failed());
         let other = attempts.choose(&pool, &routing_policy, NEEDS).unwrap().number;
         assert_ne!(other, first, "where it fails, another one serves");
     }
@@ -443,20 +444,20 @@ mod tests {
         first.conversation = Some(Conversation { begun: 5, answered: None });
         let chosen = first.choose(&pool, &routing_policy, NEEDS).unwrap();
         assert_eq!(&*chosen.target.name, "a");
-        first.answered(&pool, &chosen);
+        first.record_response(&pool, &chosen);
 
         let mut later = Attempts::new(&pool);
         later.conversation = Some(Conversation { begun: 5, answered: Some(71) });
         let mut tried = Vec::new();
         while let Some(chosen) = later.choose(&pool, &routing_policy, NEEDS) {
-            tried.push((chosen.target.name.to_string(), later.has_seals_foreign_to(&chosen.target)));
-            later.failed(&chosen, failed());
+            tried.push((chosen.target.name.to_string(), later.has_foreign_signatures(&chosen.target)));
+            later.record_failure(&chosen, failed());
         }
         let expected = [("a", false), ("d", false), ("b", true)];
         assert_eq!(tried, expected.map(|(name, is_foreign)| (name.to_owned(), is_foreign)));
         let mut later = Attempts { conversation: later.conversation, ..Attempts::new(&behind) };
         let chosen = later.choose(&behind, &routing_policy, NEEDS).unwrap();
-        assert!(later.has_seals_foreign_to(&chosen.target), "a fallback's are no other");
+        assert!(later.has_foreign_signatures(&chosen.target), "a fallback's are no other");
     }
 
     #[test]
@@ -483,12 +484,12 @@ mod tests {
         let mut attempts = Attempts::new(&pool);
         let chosen = attempts.choose(&pool, &routing_policy(0), NEEDS).unwrap();
         for seconds in [7, 3, 5] {
-            bar(&mut attempts.barred, Error::UpstreamBusy { retry_after: Duration::from_secs(seconds) });
+            keep_soonest_retry(&mut attempts.barred, Error::UpstreamBusy { retry_after: Duration::from_secs(seconds) });
         }
         let response = attempts.give_up(Error::Internal).response.unwrap_err();
         assert_eq!(response, Error::UpstreamBusy { retry_after: Duration::from_secs(3) });
-        attempts.failed(&chosen, failed());
-        attempts.unfit(&chosen, Error::Internal);
+        attempts.record_failure(&chosen, failed());
+        attempts.mark_ineligible(&chosen, Error::Internal);
         assert_eq!(attempts.give_up(Error::Internal).response.unwrap_err(), Error::UpstreamCut);
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use store::identity::Caller;
 
 /// The name prefix of the requests that nodes send each other about files and batches.
-pub const ASKED: &str = "batches/";
+pub const PEER_REQUEST_PREFIX: &str = "batches/";
 
 /// A batch line that is passing through the pipeline.
 pub trait BatchLine: Debug + Send + Sync {
@@ -28,7 +28,7 @@ pub trait BatchLine: Debug + Send + Sync {
     fn caller(&self) -> BoxFuture<'_, Result<Arc<Caller>, Error>>;
 
     /// Returns the target whose batch service handles the line instead of a direct upstream request.
-    fn service(&self) -> Option<&Arc<Target>>;
+    fn service_target(&self) -> Option<&Arc<Target>>;
 
     /// Runs after the line has been admitted and its body has been encoded for the target's `path`.
     ///
@@ -39,16 +39,16 @@ pub trait BatchLine: Debug + Send + Sync {
     fn before_call<'a>(
         &'a self,
         path: &'a str,
-        body: &'a dialects::Pieces,
+        body: &'a dialects::SegmentedBytes,
     ) -> BoxFuture<'a, Result<Option<Response<Bytes>>, Error>>;
 
     /// Reports that the usage of one of the line's upstream requests has been recorded.
-    fn booked(&self, booking: &Booking<'_>);
+    fn on_usage_recorded(&self, booking: &RecordedUsage<'_>);
 }
 
 /// The usage and cost of an upstream request.
 #[derive(Debug)]
-pub struct Booking<'a> {
+pub struct RecordedUsage<'a> {
     pub usage: &'a Usage,
     pub cost_nano_usd: u64,
     pub price: &'a Price,

@@ -11,23 +11,23 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use store::cache_settings::CacheTerms;
+use store::cache_settings::TenantCacheSettings;
 use store::identity::{Caller, Identity};
 use tokio::time::Instant;
 
 /// The time for which loaded settings remain valid.
-pub const BELIEVED: Duration = Duration::from_secs(5);
+pub const SETTINGS_TTL: Duration = Duration::from_secs(5);
 
 /// The interval after which a request triggers a reload in the background, in microseconds.
-const READ_AGAIN_US: u64 = 3_000_000;
+const RELOAD_INTERVAL_US: u64 = 3_000_000;
 
 /// The timeout for reading the cache settings. The measured distance to the database is added.
-const READ_WITHIN: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The response cache settings of all API keys and teams.
-pub struct Caches {
+pub struct CacheSettings {
     identity: Identity,
-    known: RwLock<Known>,
+    known: RwLock<LoadedSettings>,
     /// The boot clock time at which a request last triggered a reload.
     asked_us: AtomicU64,
     outcomes: IntCounterVec,
@@ -36,64 +36,67 @@ pub struct Caches {
 }
 
 #[derive(Default)]
-struct Known {
-    by_id: HashMap<[u8; 16], Arc<CacheTerms>>,
+struct LoadedSettings {
+    by_id: HashMap<[u8; 16], Arc<TenantCacheSettings>>,
     /// The time at which the read of these settings started.
     read_at: Option<Instant>,
 }
 
-impl Caches {
+impl CacheSettings {
     pub(crate) fn new(identity: Identity, registry: &Registry) -> prometheus::Result<Arc<Self>> {
         let help = "Requests with response caching enabled, by cache outcome.";
         let outcomes = IntCounterVec::new(Opts::new("tokligence_answer_cache_total", help), &["outcome"])?;
         registry.register(Box::new(outcomes.clone()))?;
-        let target = Arc::new(Target::of_cache());
+        let target = Arc::new(Target::for_cache());
         Ok(Arc::new(Self { identity, known: RwLock::default(), asked_us: AtomicU64::new(0), outcomes, target }))
     }
 
     /// Reloads the settings from the database. Returns whether the read succeeded.
-    pub async fn read(&self) -> bool {
+    pub async fn reload(&self) -> bool {
         let read_at = Some(Instant::now());
-        let within = self.identity.allow_for_distance(READ_WITHIN);
+        let within = self.identity.allow_for_distance(READ_TIMEOUT);
         let read = tokio::time::timeout(within, self.identity.while_up(self.identity.database().caches())).await;
         let Ok(Ok(all)) = read else { return false };
         let mut known = self.known.write();
         if known.read_at <= read_at {
-            *known = Known { by_id: all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect(), read_at };
+            *known = LoadedSettings {
+                by_id: all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect(),
+                read_at,
+            };
         }
         true
     }
 
     /// Returns whether the caller had a cache when the settings were last loaded. This function never waits.
-    pub fn may_have(self: &Arc<Self>, caller: &Caller) -> bool {
+    pub fn may_have_cache(self: &Arc<Self>, caller: &Caller) -> bool {
         let now_us = base::clock::boot_us();
         let asked_us = self.asked_us.load(Ordering::Relaxed);
         let is_first =
             || self.asked_us.compare_exchange(asked_us, now_us, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        if now_us >= asked_us + READ_AGAIN_US && is_first() && !self.identity.database_is_down() {
+        if now_us >= asked_us + RELOAD_INTERVAL_US && is_first() && !self.identity.database_is_down() {
             let caches = self.clone();
-            tokio::spawn(async move { caches.read().await });
+            tokio::spawn(async move { caches.reload().await });
         }
-        self.known(caller).0.is_some()
+        self.loaded_settings(caller).0.is_some()
     }
 
     /// Returns the cache settings of the caller's API key, or else of its team. Returns `None` if the current settings
     /// cannot be determined.
-    pub async fn of(&self, caller: &Caller) -> Option<Arc<CacheTerms>> {
-        match self.known(caller) {
+    pub async fn for_caller(&self, caller: &Caller) -> Option<Arc<TenantCacheSettings>> {
+        match self.loaded_settings(caller) {
             (terms, true) => terms,
-            _ if self.identity.database_is_down() || !self.read().await => None,
-            _ => self.known(caller).0,
+            _ if self.identity.database_is_down() || !self.reload().await => None,
+            _ => self.loaded_settings(caller).0,
         }
     }
 
     /// Returns the caller's loaded cache settings and whether they are still valid.
-    fn known(&self, caller: &Caller) -> (Option<Arc<CacheTerms>>, bool) {
+    fn loaded_settings(&self, caller: &Caller) -> (Option<Arc<TenantCacheSettings>>, bool) {
         let known = self.known.read();
         let Some(terms) = known.by_id.get(&caller.key_id).or_else(|| known.by_id.get(caller.team.as_ref()?)) else {
             return (None, true);
         };
-        (Some(terms.clone()), known.read_at.is_some_and(|read_at| read_at.elapsed() < BELIEVED))
+        (Some(terms.clone()), known.read_at.is_some_and(|read_at| read_at.elapsed() < SETTINGS_TTL))
     }
 
     /// Returns the API keys and teams that have a cache.

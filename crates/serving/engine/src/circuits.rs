@@ -9,7 +9,7 @@ use ledger::entry::{Op, Outcome, ProbeId};
 use ledger::model::{CircuitLimits, Incarnation, NodeId};
 use ledger::state::Phase;
 use parking_lot::Mutex;
-use raft::{Leader, Unproposed};
+use raft::{Leader, ProposeError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -21,18 +21,18 @@ use tokio::sync::Notify;
 ///
 /// The ledger measures a probe's lifetime from the grant. The grant takes one decision by the leader, which is under
 /// 400 ms at the largest supported distance between nodes (150 ms).
-const SENT_WITHIN_US: u64 = 2_000_000;
+const PROBE_SEND_TIMEOUT_US: u64 = 2_000_000;
 
 /// The time that the ledger allows a probe in addition to the maximum request duration. It covers sending the request,
 /// closing the connection and clock drift.
-const MARGIN: Duration = Duration::from_secs(5);
+const PROBE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The retry delay when it is unknown how long a circuit will stay open, because a probe is in flight or an operator
 /// opened the circuit.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The delay before the reporter retries a failed proposal.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The state of a target's circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +53,12 @@ pub struct Circuits {
 }
 
 /// A callback that returns this process's incarnation once the ledger has registered it.
-type Life = Box<dyn Fn() -> Option<Incarnation> + Send + Sync>;
+type IncarnationSource = Box<dyn Fn() -> Option<Incarnation> + Send + Sync>;
 
 struct CircuitReporter {
     leader: Leader,
     node: NodeId,
-    life: Life,
+    life: IncarnationSource,
     limits: CircuitLimits,
     /// The version of the ledger's circuits. It increases as soon as a log entry is applied.
     version: Arc<AtomicU64>,
@@ -92,7 +92,7 @@ struct CallResults {
 }
 
 impl CallResults {
-    fn of(end: CallEnd) -> Self {
+    fn from_outcome(end: CallEnd) -> Self {
         match end {
             CallEnd::Ok | CallEnd::Refused => Self { answered: true, failures: 0 },
             CallEnd::Failed => Self { answered: false, failures: 1 },
@@ -102,7 +102,7 @@ impl CallResults {
 
     /// Combines these results with `later` results. Failures that are sufficient to open the circuit are kept,
     /// regardless of what followed them.
-    fn then(self, later: Self, opens: u32) -> Self {
+    fn merge(self, later: Self, opens: u32) -> Self {
         if later.answered && self.failures < opens {
             return later;
         }
@@ -117,13 +117,13 @@ impl Circuits {
     }
 
     /// Creates disabled circuit breakers, which have no ledger and never open.
-    pub fn off() -> Self {
+    pub fn disabled() -> Self {
         Self { shared: None }
     }
 
     /// Connects to the circuits in the ledger and starts reporting failures. If `limits.failures` is 0, no failures are
     /// reported.
-    pub fn start(leader: Leader, node: NodeId, life: Life, limits: CircuitLimits) -> Self {
+    pub fn start(leader: Leader, node: NodeId, life: IncarnationSource, limits: CircuitLimits) -> Self {
         let version = leader.group().with_machine(raft::Replica::circuits_version);
         let shared = Arc::new(CircuitReporter {
             leader,
@@ -148,8 +148,10 @@ impl Circuits {
     }
 
     /// Returns the targets whose circuits are open or being probed.
-    pub fn open(&self) -> BTreeSet<Arc<str>> {
-        let Some(shared) = self.shared.as_ref().filter(|shared| !shared.is_quiet()) else { return BTreeSet::new() };
+    pub fn open_targets(&self) -> BTreeSet<Arc<str>> {
+        let Some(shared) = self.shared.as_ref().filter(|shared| !shared.has_no_circuits()) else {
+            return BTreeSet::new();
+        };
         shared.leader.with_state(|state| {
             let open = state.circuits().filter(|(_, circuit)| circuit.phase() != Phase::Closed);
             open.map(|(target, _)| target.clone()).collect()
@@ -158,7 +160,7 @@ impl Circuits {
 
     /// Returns the current state of a target's circuit.
     pub fn status(&self, target: &str) -> CircuitStatus {
-        let Some(shared) = self.shared.as_ref().filter(|shared| !shared.is_quiet()) else {
+        let Some(shared) = self.shared.as_ref().filter(|shared| !shared.has_no_circuits()) else {
             return CircuitStatus::Closed;
         };
         let now = shared.leader.stamp();
@@ -173,16 +175,16 @@ impl Circuits {
                 (_, Some(due)) if circuit.probe().is_none() => {
                     CircuitStatus::Open(Duration::from_micros(due.0 - now.0).max(Duration::from_millis(1)))
                 }
-                _ => CircuitStatus::Open(LOOK_AGAIN),
+                _ => CircuitStatus::Open(DEFAULT_RETRY_AFTER),
             }
         })
     }
 
     /// Requests the probe for a target whose circuit is open. Returns `None` if another request on any node holds the
     /// probe.
-    pub(crate) async fn ask(&self, target: &Arc<str>, request_max: Duration) -> Option<Probe> {
+    pub(crate) async fn acquire_probe(&self, target: &Arc<str>, request_max: Duration) -> Option<Probe> {
         let shared = self.shared.as_ref()?;
-        let _asking = Asking::begin(shared, target)?;
+        let _asking = ProbeRequestGuard::try_acquire(shared, target)?;
         let number = shared.next_probe.fetch_add(1, Ordering::Relaxed);
         let id = ProbeId { node: shared.node, incarnation: (shared.life)()?, number };
         // From here on, the end of the probe is always reported, because it might remain unknown whether the probe was
@@ -194,9 +196,10 @@ impl Circuits {
             asked_us: clock::boot_us(),
             went: Some(CallResults::default()),
         };
-        let probe_us_max = u64::try_from((request_max + MARGIN).as_micros()).unwrap_or(u64::MAX);
+        let probe_us_max = u64::try_from((request_max + PROBE_MARGIN).as_micros()).unwrap_or(u64::MAX);
         let op = Op::ProbeGrant { id, target: target.clone(), probe_us_max };
-        let asked = tokio::time::timeout(Duration::from_micros(SENT_WITHIN_US), shared.leader.propose(vec![op])).await;
+        let asked =
+            tokio::time::timeout(Duration::from_micros(PROBE_SEND_TIMEOUT_US), shared.leader.propose(vec![op])).await;
         match asked {
             Ok(Ok(outcomes)) if outcomes.first() == Some(&Outcome::Done) => {
                 tracing::info!(circuit = %target, "probing a target whose circuit breaker is open");
@@ -211,22 +214,22 @@ impl Circuits {
     }
 
     /// Records the outcome of an upstream request, and reports it immediately if it affects the circuit.
-    pub fn note(&self, target: &Arc<str>, end: CallEnd, probe: Option<Probe>) {
+    pub fn record(&self, target: &Arc<str>, end: CallEnd, probe: Option<Probe>) {
         if let Some(mut probe) = probe {
-            probe.went = Some(CallResults::of(end));
+            probe.went = Some(CallResults::from_outcome(end));
             return;
         }
         let Some(shared) = &self.shared else { return };
-        let went = CallResults::of(end);
+        let went = CallResults::from_outcome(end);
         if went == CallResults::default()
-            || went.answered && !shared.counts_failures_of(target)
+            || went.answered && !shared.has_results_for(target)
             || shared.limits.failures == 0
         {
             return;
         }
         let mut pending = shared.pending.lock();
         let calls = pending.calls.entry(target.clone()).or_default();
-        *calls = calls.then(went, shared.limits.failures);
+        *calls = calls.merge(went, shared.limits.failures);
         drop(pending);
         shared.wake.notify_one();
     }
@@ -234,15 +237,15 @@ impl Circuits {
 
 impl CircuitReporter {
     /// Returns whether the version number alone shows that no target has any circuit state.
-    fn is_quiet(&self) -> bool {
+    fn has_no_circuits(&self) -> bool {
         self.version.load(Ordering::Acquire) == self.quiet.load(Ordering::Acquire)
     }
 
     /// Returns whether the target has pending or recorded results, in which case a successful response must be
     /// reported.
-    fn counts_failures_of(&self, target: &str) -> bool {
+    fn has_results_for(&self, target: &str) -> bool {
         let pending = self.pending.lock().calls.contains_key(target);
-        pending || !self.is_quiet() && self.leader.with_state(|state| state.circuit(target).is_some())
+        pending || !self.has_no_circuits() && self.leader.with_state(|state| state.circuit(target).is_some())
     }
 
     /// Sends reports to the ledger for as long as the process runs. New results accumulate while a report is in flight.
@@ -258,23 +261,25 @@ impl CircuitReporter {
                 reporter.report(&proposed);
                 match proposed {
                     Ok(_) => continue,
-                    Err(Unproposed::Stopped(_)) => return,
-                    Err(Unproposed::NotLeader { .. }) => self.keep(pending),
+                    Err(ProposeError::Stopped(_)) => return,
+                    Err(ProposeError::NotLeader { .. }) => self.requeue(pending),
                     // Drop the request results, which might already have been counted. Probe results are safe to resend
                     // because a probe ends only once.
-                    Err(Unproposed::Indeterminate) => self.keep(PendingReports { calls: BTreeMap::new(), ..pending }),
+                    Err(ProposeError::Indeterminate) => {
+                        self.requeue(PendingReports { calls: BTreeMap::new(), ..pending })
+                    }
                 }
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             self.wake.notified().await;
         }
     }
 
-    fn keep(&self, earlier: PendingReports) {
+    fn requeue(&self, earlier: PendingReports) {
         let mut pending = self.pending.lock();
         for (target, went) in earlier.calls {
             let later = pending.calls.remove(&target).unwrap_or_default();
-            pending.calls.insert(target, went.then(later, self.limits.failures));
+            pending.calls.insert(target, went.merge(later, self.limits.failures));
         }
         pending.probes.extend(earlier.probes);
     }
@@ -293,13 +298,13 @@ impl PendingReports {
 }
 
 /// A guard that lets only one request on this node at a time request a target's probe.
-struct Asking<'a> {
+struct ProbeRequestGuard<'a> {
     shared: &'a CircuitReporter,
     target: &'a Arc<str>,
 }
 
-impl<'a> Asking<'a> {
-    fn begin(shared: &'a CircuitReporter, target: &'a Arc<str>) -> Option<Self> {
+impl<'a> ProbeRequestGuard<'a> {
+    fn try_acquire(shared: &'a CircuitReporter, target: &'a Arc<str>) -> Option<Self> {
         let is_first = shared.asking.lock().insert(target.clone());
         // Create the guard only for the first request, and outside the lock. Dropping a guard removes the first
         // request's entry and takes the lock again.
@@ -307,7 +312,7 @@ impl<'a> Asking<'a> {
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for ProbeRequestGuard<'_> {
     fn drop(&mut self) {
         self.shared.asking.lock().remove(self.target);
     }
@@ -327,8 +332,8 @@ pub struct Probe {
 
 impl Probe {
     /// Returns whether the probe can still be sent.
-    pub(crate) fn may_go(&self) -> bool {
-        clock::boot_us() < self.asked_us + SENT_WITHIN_US
+    pub(crate) fn may_send(&self) -> bool {
+        clock::boot_us() < self.asked_us + PROBE_SEND_TIMEOUT_US
     }
 }
 
@@ -354,9 +359,9 @@ mod tests {
     fn failures_that_open_a_circuit_are_reported_despite_later_results() {
         let answered = CallResults { answered: true, failures: 0 };
         let failed = |failures| CallResults { answered: false, failures };
-        assert_eq!(failed(2).then(answered, 3), answered);
-        assert_eq!(failed(3).then(answered, 3), failed(3));
-        assert_eq!(answered.then(failed(1), 3).then(failed(1), 3), CallResults { answered: true, failures: 2 });
-        assert_eq!(CallResults::default().then(CallResults::of(CallEnd::Left), 3), CallResults::default());
+        assert_eq!(failed(2).merge(answered, 3), answered);
+        assert_eq!(failed(3).merge(answered, 3), failed(3));
+        assert_eq!(answered.merge(failed(1), 3).merge(failed(1), 3), CallResults { answered: true, failures: 2 });
+        assert_eq!(CallResults::default().merge(CallResults::from_outcome(CallEnd::Left), 3), CallResults::default());
     }
 }

@@ -13,8 +13,8 @@ mod token;
 mod token_client;
 
 pub use identity::{CloudIdentity, RenewalFailure};
-pub(crate) use signature::{Signed, body_hash};
-pub(crate) use token::{Proof, Token};
+pub(crate) use signature::{SignableRequest, body_hash};
+pub(crate) use token::{AuthSecret, Token};
 pub(crate) use token_client::TokenClient;
 
 use gateway_config::{Auth, CloudVariables};
@@ -24,7 +24,7 @@ use std::sync::{Arc, Weak};
 
 /// The parameters that determine which token is requested. Targets with equal parameters share a token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Wanted {
+struct TokenParams {
     auth: Auth,
     /// The role to assume, or empty to use the machine's own identity.
     role: String,
@@ -36,12 +36,12 @@ struct Wanted {
 
 /// The cloud identities of all targets.
 #[derive(Debug, Default)]
-pub(crate) struct CloudIdentities(Mutex<HashMap<Wanted, Weak<CloudIdentity>>>);
+pub(crate) struct CloudIdentities(Mutex<HashMap<TokenParams, Weak<CloudIdentity>>>);
 
 impl CloudIdentities {
     /// Returns a target's cloud identity, or `None` if the target uses an API key. The identity lives as long as any
     /// target uses it.
-    pub(crate) fn of(
+    pub(crate) fn for_target(
         &self,
         target: &gateway_config::Target,
         config: &gateway_config::Config,
@@ -54,7 +54,7 @@ impl CloudIdentities {
             Auth::Aws => target.region.clone(),
             Auth::Google | Auth::Key => String::new(),
         };
-        let wanted = Wanted { auth: target.auth, role: target.role.clone(), within, is_for_s3: false };
+        let wanted = TokenParams { auth: target.auth, role: target.role.clone(), within, is_for_s3: false };
         let mut known = self.0.lock();
         known.retain(|_, identity| identity.strong_count() > 0);
         known.get(&wanted).and_then(Weak::upgrade).or_else(|| {
@@ -66,14 +66,14 @@ impl CloudIdentities {
 }
 
 /// Returns this machine's own cloud identity, for services that are not targets.
-pub(crate) fn machine(auth: Auth, within: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    let wanted = Wanted { auth, role: String::new(), within: within.to_owned(), is_for_s3: false };
+pub(crate) fn machine_identity(auth: Auth, within: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
+    let wanted = TokenParams { auth, role: String::new(), within: within.to_owned(), is_for_s3: false };
     Arc::new(CloudIdentity::new(wanted, variables.clone()))
 }
 
 /// Returns this machine's AWS identity for S3. It consists of signing keys, even if a Bedrock API key is set.
-pub(crate) fn machine_for_s3(region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    let wanted = Wanted { auth: Auth::Aws, role: String::new(), within: region.to_owned(), is_for_s3: true };
+pub(crate) fn s3_identity(region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
+    let wanted = TokenParams { auth: Auth::Aws, role: String::new(), within: region.to_owned(), is_for_s3: true };
     Arc::new(CloudIdentity::new(wanted, variables.clone()))
 }
 
@@ -81,14 +81,14 @@ pub(crate) fn machine_for_s3(region: &str, variables: &CloudVariables) -> Arc<Cl
 ///
 /// # Errors
 /// Returns an error with the name and message of the service that failed. The error contains no secrets.
-async fn fetch(client: &TokenClient, variables: &CloudVariables, wanted: &Wanted) -> Result<Token, String> {
-    let Wanted { auth, role, within, is_for_s3 } = wanted;
+async fn fetch(client: &TokenClient, variables: &CloudVariables, wanted: &TokenParams) -> Result<Token, String> {
+    let TokenParams { auth, role, within, is_for_s3 } = wanted;
     let role = Some(role.as_str()).filter(|role| !role.is_empty());
     match auth {
         Auth::Google => google::token(client, variables, role).await,
         Auth::Azure => azure::token(client, variables, role, within).await,
-        Auth::Aws if *is_for_s3 => aws::Chain { client, variables, region: within }.signing_keys(role).await,
-        Auth::Aws => aws::Chain { client, variables, region: within }.for_bedrock(role).await,
+        Auth::Aws if *is_for_s3 => aws::CredentialChain { client, variables, region: within }.signing_keys(role).await,
+        Auth::Aws => aws::CredentialChain { client, variables, region: within }.for_bedrock(role).await,
         Auth::Key => Err("a target that uses an API key has no cloud identity".to_owned()),
     }
 }

@@ -16,28 +16,28 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
 /// The maximum time that shutdown waits for blocking work, such as a hung disk. No network is involved.
-const END_WAIT: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A busy core runs a task that another thread woke after this many of its own.
 ///
 /// With tokio's default of 31, new connections and responses on shared upstream connections would wait behind all other
 /// work.
-const REMOTE_TASK_EVERY: u32 = 2;
+const GLOBAL_QUEUE_INTERVAL: u32 = 2;
 
 thread_local! {
-    static HERE: Cell<usize> = const { Cell::new(0) };
+    static CURRENT_CORE: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Returns the number of core threads. The number is fixed for the life of the process, although the parallelism that
 /// the system grants can change.
-pub(crate) fn number() -> usize {
-    static NUMBER: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
-    *NUMBER
+pub(crate) fn core_count() -> usize {
+    static CORE_COUNT: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
+    *CORE_COUNT
 }
 
 /// Returns the number of the current core thread, starting at 1, or 0 on any other thread.
-pub fn here() -> usize {
-    HERE.get()
+pub fn current_core() -> usize {
+    CURRENT_CORE.get()
 }
 
 /// The per-core threads. Dropping this value stops them and aborts their work.
@@ -61,19 +61,19 @@ impl CoreThreads {
         let (running, ended) = mpsc::channel();
         let start = |number: usize| {
             let runtime =
-                Builder::new_current_thread().enable_all().global_queue_interval(REMOTE_TASK_EVERY).build()?;
+                Builder::new_current_thread().enable_all().global_queue_interval(GLOBAL_QUEUE_INTERVAL).build()?;
             let core = Core { runtime: runtime.handle().clone(), connections: AtomicUsize::new(0) };
             let stopped = stop.clone();
             let running = running.clone();
             std::thread::Builder::new().name("gatewayd-core".to_owned()).spawn(move || {
                 let _running = running;
-                HERE.set(number);
+                CURRENT_CORE.set(number);
                 runtime.block_on(stopped.cancelled());
-                runtime.shutdown_timeout(END_WAIT);
+                runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             })?;
             Ok(core)
         };
-        let cores = (1..=number()).map(start).collect::<io::Result<_>>()?;
+        let cores = (1..=core_count()).map(start).collect::<io::Result<_>>()?;
         Ok(Self { cores: Cores(cores), stop, ended })
     }
 
@@ -86,7 +86,7 @@ impl CoreThreads {
 impl Drop for CoreThreads {
     fn drop(&mut self) {
         self.stop.cancel();
-        let _ = self.ended.recv_timeout(2 * END_WAIT);
+        let _ = self.ended.recv_timeout(2 * SHUTDOWN_TIMEOUT);
     }
 }
 
@@ -102,28 +102,28 @@ struct Core {
 
 impl Cores {
     /// Assigns a connection to the core that has the fewest connections.
-    pub fn place(&self) -> Option<Place> {
+    pub fn assign(&self) -> Option<CoreAssignment> {
         let load = |at: &usize| self.0[*at].connections.load(Ordering::Relaxed);
         let at = (0..self.0.len()).min_by_key(load)?;
         self.0[at].connections.fetch_add(1, Ordering::Relaxed);
-        Some(Place { cores: self.clone(), at })
+        Some(CoreAssignment { cores: self.clone(), at })
     }
 }
 
 /// A connection's assignment to a core, which is released on drop.
 #[derive(Debug)]
-pub struct Place {
+pub struct CoreAssignment {
     cores: Cores,
     at: usize,
 }
 
-impl Place {
+impl CoreAssignment {
     pub fn runtime(&self) -> &Handle {
         &self.cores.0[self.at].runtime
     }
 }
 
-impl Drop for Place {
+impl Drop for CoreAssignment {
     fn drop(&mut self) {
         self.cores.0[self.at].connections.fetch_sub(1, Ordering::Relaxed);
     }
@@ -138,17 +138,17 @@ mod tests {
     fn connections_are_distributed_and_end_with_the_threads() {
         let threads = CoreThreads::start().unwrap();
         let cores = threads.cores();
-        let mut places: Vec<Place> = (0..3 * number()).filter_map(|_| cores.place()).collect();
+        let mut places: Vec<CoreAssignment> = (0..3 * core_count()).filter_map(|_| cores.assign()).collect();
         let load = || cores.0.iter().map(|core| core.connections.load(Ordering::Relaxed)).collect::<Vec<_>>();
-        assert_eq!(load(), vec![3; number()]);
+        assert_eq!(load(), vec![3; core_count()]);
         places.retain(|place| place.at != 0);
-        assert_eq!(cores.place().map(|place| place.at), Some(0), "the one that has none");
+        assert_eq!(cores.assign().map(|place| place.at), Some(0), "the one that has none");
 
         let (at, told) = mpsc::channel();
         for place in &places {
             let at = at.clone();
             place.runtime().spawn(async move {
-                at.send(here()).unwrap();
+                at.send(current_core()).unwrap();
                 std::future::pending::<()>().await;
             });
         }
@@ -157,6 +157,6 @@ mod tests {
         assert_eq!(heres, places.iter().map(|place| place.at + 1).collect());
         drop(threads);
         assert!(told.recv().is_err(), "what they ran is gone");
-        assert!(Cores::default().place().is_none());
+        assert!(Cores::default().assign().is_none());
     }
 }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 /// The detected duplicates by kind, each with a description. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct Doubles(Arc<Mutex<BTreeMap<&'static str, String>>>);
+pub struct DuplicateInstances(Arc<Mutex<BTreeMap<&'static str, String>>>);
 
-impl Doubles {
+impl DuplicateInstances {
     /// Another cluster uses the same database.
     pub const TWO_CLUSTERS: &'static str = "two_clusters";
     /// Two processes are running as the same node.
-    pub const NODE_TWICE: &'static str = "node_twice";
+    pub const DUPLICATE_NODE: &'static str = "node_twice";
     /// This node's data was last used somewhere else.
     pub const COPIED_DATA: &'static str = "copied_data";
 

@@ -1,10 +1,10 @@
 //! Converts errors into HTTP responses in the caller's API format. This is the only module that does so.
 
 use crate::error::{Error, Subject, is_quota};
-use crate::rejection::Refusal;
+use crate::rejection::Rejection;
 use axum::body::{Body, Bytes};
 use dialects::chat::Failure;
-use dialects::{Family, FullContext, error_body};
+use dialects::{ContextOverflow, Family, error_body};
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, UPGRADE};
 use http::{Response, StatusCode};
 use ledger::model::Dimension;
@@ -18,7 +18,7 @@ const RETRY_AFTER_MS: HeaderName = HeaderName::from_static("retry-after-ms");
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
 /// The classification of an error in OpenAI's terms, from which the other API formats are derived.
-struct Shape {
+struct ErrorClass {
     status: StatusCode,
     kind: &'static str,
     code: Option<&'static str>,
@@ -29,23 +29,29 @@ struct Shape {
 
 /// Builds the response to a failed request.
 pub fn respond(error: &Error, family: Family, id: RequestId) -> Response<Body> {
-    respond_about(error, &Subject::default(), family, id)
+    respond_with_subject(error, &Subject::default(), family, id)
 }
 
 /// Like [`respond`], with a message that names the request's key, model and limits.
-pub fn respond_about(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> Response<Body> {
-    respond_as(error, subject, &shape(error), family, id)
+pub fn respond_with_subject(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> Response<Body> {
+    build_response(error, subject, &classify(error), family, id)
 }
 
-fn respond_as(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Family, id: RequestId) -> Response<Body> {
+fn build_response(
+    error: &Error,
+    subject: &Subject<'_>,
+    shape: &ErrorClass,
+    family: Family,
+    id: RequestId,
+) -> Response<Body> {
     let mut response = Response::new(Body::from(body(error, subject, shape, family, id).to_string()));
     let status = error_body::status(shape.status.as_u16(), family);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(shape.status);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     if let Some(after) = error.retry_after() {
-        headers.insert(RETRY_AFTER, HeaderValue::from(whole(after, Duration::from_secs(1))));
-        headers.insert(RETRY_AFTER_MS, HeaderValue::from(whole(after, Duration::from_millis(1))));
+        headers.insert(RETRY_AFTER, HeaderValue::from(ceil_units(after, Duration::from_secs(1))));
+        headers.insert(RETRY_AFTER_MS, HeaderValue::from(ceil_units(after, Duration::from_millis(1))));
     }
     if shape.is_final {
         headers.insert(SHOULD_RETRY, HeaderValue::from_static("false"));
@@ -62,25 +68,25 @@ fn respond_as(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Famil
 ///
 /// Codex shows its own message for `insufficient_quota`, and retries a 402 five times. With the `usage_limit_reached`
 /// type, it stops and shows the message in the header. Source: Codex 0.177.3, in `tests/agents/spent.py`.
-pub fn spent_for_codex(error: &Error, subject: &Subject<'_>, id: RequestId) -> Option<Response<Body>> {
-    let spent = Some(shape(error)).filter(|shape| shape.is_final)?;
-    let shape = Shape { status: StatusCode::TOO_MANY_REQUESTS, kind: "usage_limit_reached", ..spent };
+pub fn codex_quota_response(error: &Error, subject: &Subject<'_>, id: RequestId) -> Option<Response<Body>> {
+    let spent = Some(classify(error)).filter(|shape| shape.is_final)?;
+    let shape = ErrorClass { status: StatusCode::TOO_MANY_REQUESTS, kind: "usage_limit_reached", ..spent };
     let sentence =
         message(error, subject, Family::Openai, id).replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
-    let mut response = respond_as(error, subject, &shape, Family::Openai, id);
+    let mut response = build_response(error, subject, &shape, Family::Openai, id);
     response.headers_mut().insert("x-codex-promo-message", sentence.trim_end_matches('.').parse().ok()?);
     Some(response)
 }
 
 /// Returns an error's HTTP status and machine-readable code.
 pub(crate) fn status_and_reason(error: &Error) -> (u16, &'static str) {
-    let shape = shape(error);
+    let shape = classify(error);
     (shape.status.as_u16(), shape.code.unwrap_or(shape.kind))
 }
 
 /// Returns the body of an error response.
 pub fn text(error: &Error, family: Family, id: RequestId) -> String {
-    body(error, &Subject::default(), &shape(error), family, id).to_string()
+    body(error, &Subject::default(), &classify(error), family, id).to_string()
 }
 
 /// Returns the error event that ends an interrupted stream.
@@ -90,7 +96,7 @@ pub fn event(error: &Error, family: Family, id: RequestId) -> String {
 
 /// Returns an error as a WebSocket event.
 pub fn socket_event(error: &Error, id: RequestId) -> String {
-    let shape = shape(error);
+    let shape = classify(error);
     let error = body(error, &Subject::default(), &shape, Family::Openai, id)["error"].take();
     json!({"type": "error", "status": shape.status.as_u16(), "error": error}).to_string()
 }
@@ -102,7 +108,8 @@ pub async fn as_socket_event(reply: Response<Body>) -> Value {
     let status = if head.status.is_success() { StatusCode::BAD_GATEWAY } else { head.status }.as_u16();
     let own = serde_json::from_slice::<Value>(&body).ok().and_then(|mut said| said.get_mut("error").map(Value::take));
     let error = own.filter(Value::is_object).unwrap_or_else(|| {
-        error_body::body(&dialects::failure(Family::Openai, status, &body), Family::Openai, "")["error"].take()
+        error_body::from_failure(&dialects::parse_error(Family::Openai, status, &body), Family::Openai, "")["error"]
+            .take()
     });
     let headers = head.headers.iter().filter(|(name, _)| *name != CONTENT_TYPE);
     let headers: Value = headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))).collect();
@@ -111,7 +118,7 @@ pub async fn as_socket_event(reply: Response<Body>) -> Value {
 
 /// Returns the body of an upstream error, translated to another API format.
 pub fn failure_text(failure: &Failure, family: Family, id: RequestId) -> String {
-    error_body::body(failure, family, &id.to_string()).to_string()
+    error_body::from_failure(failure, family, &id.to_string()).to_string()
 }
 
 /// Formats an error body as the event that ends a stream.
@@ -121,21 +128,22 @@ pub fn as_event(error: &str, family: Family) -> String {
 
 /// Converts a gateway error into the form of an upstream error, with OpenAI's error code.
 pub fn failure(error: &Error) -> Failure {
-    let shape = shape(error);
+    let shape = classify(error);
     let code = shape.code.unwrap_or(shape.kind).to_owned();
     Failure { status: shape.status.as_u16(), message: error.to_string(), code: Some(code), ..Failure::default() }
 }
 
 /// Returns an upstream error with its code replaced by the OpenAI equivalent.
-pub fn in_openai_words(failure: &Failure, id: RequestId) -> Failure {
-    let body = error_body::body(failure, Family::Openai, &id.to_string());
+pub fn with_openai_code(failure: &Failure, id: RequestId) -> Failure {
+    let body = error_body::from_failure(failure, Family::Openai, &id.to_string());
     let code = [&body["error"]["code"], &body["error"]["type"]].into_iter().find_map(Value::as_str);
     Failure { code: code.map(str::to_owned), ..failure.clone() }
 }
 
 /// Builds the response for an upstream error, translated to another API format.
 pub fn respond_failure(failure: &Failure, family: Family, id: RequestId) -> Response<Bytes> {
-    let mut response = Response::new(Bytes::from(error_body::body(failure, family, &id.to_string()).to_string()));
+    let mut response =
+        Response::new(Bytes::from(error_body::from_failure(failure, family, &id.to_string()).to_string()));
     let status = error_body::status(failure.status, family);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -146,12 +154,12 @@ pub fn respond_failure(failure: &Failure, family: Family, id: RequestId) -> Resp
 }
 
 /// Returns `span` as a number of whole units, rounded up and at least 1.
-fn whole(span: Duration, unit: Duration) -> u64 {
+fn ceil_units(span: Duration, unit: Duration) -> u64 {
     let units = span.as_micros().div_ceil(unit.as_micros()).max(1);
     u64::try_from(units).unwrap_or(u64::MAX)
 }
 
-fn shape(error: &Error) -> Shape {
+fn classify(error: &Error) -> ErrorClass {
     let invalid = "invalid_request_error";
     let (status, kind, code) = match error {
         Error::Invalid { .. } | Error::BodyBroken => (StatusCode::BAD_REQUEST, invalid, None),
@@ -196,7 +204,7 @@ fn shape(error: &Error) -> Shape {
             (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded"))
         }
         Error::BodyTimeout => (StatusCode::REQUEST_TIMEOUT, invalid, Some("request_timeout")),
-        Error::Refused(refusal) => refused(refusal),
+        Error::Refused(refusal) => classify_rejection(refusal),
         Error::KeyReused => (StatusCode::BAD_REQUEST, invalid, Some("idempotency_key_reused")),
         Error::OutcomeUnknown => (StatusCode::CONFLICT, invalid, Some("idempotency_outcome_unknown")),
         Error::KeysUnavailable
@@ -242,36 +250,36 @@ fn shape(error: &Error) -> Shape {
         _ => None,
     };
     let is_final = kind == "insufficient_quota";
-    Shape { status, kind, code, param, is_final }
+    ErrorClass { status, kind, code, param, is_final }
 }
 
-fn refused(refusal: &Refusal) -> (StatusCode, &'static str, Option<&'static str>) {
+fn classify_rejection(refusal: &Rejection) -> (StatusCode, &'static str, Option<&'static str>) {
     let kind = |dimension: &Dimension| match dimension {
         Dimension::Tokens | Dimension::InputTokens | Dimension::OutputTokens => "tokens",
         _ => "requests",
     };
     match refusal {
-        Refusal::Tenant { dimension, .. } | Refusal::NeverFits { dimension, .. } if is_quota(*dimension) => {
+        Rejection::Tenant { dimension, .. } | Rejection::NeverFits { dimension, .. } if is_quota(*dimension) => {
             (StatusCode::TOO_MANY_REQUESTS, "insufficient_quota", Some("insufficient_quota"))
         }
-        Refusal::QueueFull { dimension, .. }
-        | Refusal::QueueTimeout { dimension, .. }
+        Rejection::QueueFull { dimension, .. }
+        | Rejection::QueueTimeout { dimension, .. }
         // Other requests have temporarily reserved the remaining quota.
-        | Refusal::Held { dimension, .. }
-        | Refusal::Tenant { dimension, .. } => {
+        | Rejection::Held { dimension, .. }
+        | Rejection::Tenant { dimension, .. } => {
             (StatusCode::TOO_MANY_REQUESTS, kind(dimension), Some("rate_limit_exceeded"))
         }
         // Clients retry a 429 regardless of its content, but this rejection is final.
-        Refusal::SessionEnded { .. } => {
+        Rejection::SessionEnded { .. } => {
             (StatusCode::PAYMENT_REQUIRED, "insufficient_quota", Some("session_budget_spent"))
         }
-        Refusal::NeverFits { .. } => (StatusCode::BAD_REQUEST, "invalid_request_error", Some("request_exceeds_limit")),
-        Refusal::UpgradePending | Refusal::Unavailable { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
+        Rejection::NeverFits { .. } => (StatusCode::BAD_REQUEST, "invalid_request_error", Some("request_exceeds_limit")),
+        Rejection::UpgradePending | Rejection::Unavailable { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
     }
 }
 
-fn body(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Family, id: RequestId) -> Value {
-    let words = error_body::Words {
+fn body(error: &Error, subject: &Subject<'_>, shape: &ErrorClass, family: Family, id: RequestId) -> Value {
+    let words = error_body::ErrorContent {
         status: shape.status.as_u16(),
         message: &message(error, subject, family, id),
         kind: shape.kind,
@@ -279,7 +287,7 @@ fn body(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Family, id:
         code: shape.code,
         details: details(error, subject, shape),
     };
-    error_body::written(&words, family, &id.to_string())
+    error_body::build(&words, family, &id.to_string())
 }
 
 /// Returns the error message. Context length errors use the provider's wording, because agents match it to shorten the
@@ -287,7 +295,7 @@ fn body(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Family, id:
 fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> String {
     let words = match *error {
         Error::ContextLength { most, prompt, output, .. } => {
-            FullContext { prompt: Some(prompt), output: Some(output), most: Some(most) }.in_words_of(family)
+            ContextOverflow { prompt: Some(prompt), output: Some(output), most: Some(most) }.client_message(family)
         }
         // SDKs and chat servers show only the message, and `gateway why` needs the request ID.
         Error::Refused(_) => Some(format!("{} (request {id})", error.describe(subject))),
@@ -297,9 +305,9 @@ fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) 
 }
 
 /// Returns the retry delay as error details in Google's format.
-fn details(error: &Error, subject: &Subject<'_>, shape: &Shape) -> Value {
+fn details(error: &Error, subject: &Subject<'_>, shape: &ErrorClass) -> Value {
     let Some(after) = error.retry_after() else { return json!([]) };
-    let delay = format!("{}s", whole(after, Duration::from_secs(1)));
+    let delay = format!("{}s", ceil_units(after, Duration::from_secs(1)));
     let retry = json!({"@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": delay});
     if shape.status != StatusCode::TOO_MANY_REQUESTS {
         return json!([retry]);
@@ -315,13 +323,13 @@ mod tests {
     use ledger::model::{QuotaWindow, Scope, ScopeKind};
 
     fn written(error: &Error, family: Family) -> Value {
-        body(error, &Subject::default(), &shape(error), family, RequestId([0; 16]))
+        body(error, &Subject::default(), &classify(error), family, RequestId([0; 16]))
     }
 
     #[test]
     fn a_rejection_carries_the_actual_retry_delay_rounded_up() {
         let retry_after = Duration::from_micros(1_200_300);
-        let error = Error::Refused(Refusal::QueueFull { dimension: Dimension::Concurrent, retry_after });
+        let error = Error::Refused(Rejection::QueueFull { dimension: Dimension::Concurrent, retry_after });
         let response = respond(&error, Family::Openai, RequestId([0; 16]));
         assert_eq!(response.status(), 429);
         assert_eq!(response.headers()["retry-after"], "2");
@@ -337,7 +345,7 @@ mod tests {
         for (dimension, kind) in short {
             let retry_after = Duration::from_secs(1);
             for refusal in
-                [Refusal::QueueFull { dimension, retry_after }, Refusal::QueueTimeout { dimension, retry_after }]
+                [Rejection::QueueFull { dimension, retry_after }, Rejection::QueueTimeout { dimension, retry_after }]
             {
                 assert_eq!(written(&Error::Refused(refusal), Family::Openai)["error"]["type"], kind);
             }
@@ -348,7 +356,7 @@ mod tests {
     fn an_exhausted_daily_quota_tells_clients_not_to_retry() {
         let scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
         let retry_after = Duration::from_secs(7_000);
-        let error = Error::Refused(Refusal::Tenant {
+        let error = Error::Refused(Rejection::Tenant {
             scope,
             dimension: Dimension::Quota(QuotaWindow::Day.tokens()),
             retry_after,
@@ -364,8 +372,8 @@ mod tests {
     #[test]
     fn a_daily_quota_reserved_by_running_requests_suggests_a_quick_retry() {
         let scope = Scope { kind: ScopeKind::Team, id: [0; 16] };
-        let dimension = Dimension::Quota(QuotaWindow::Day.money());
-        let error = Error::Refused(Refusal::Held { scope, dimension, retry_after: Duration::from_secs(1) });
+        let dimension = Dimension::Quota(QuotaWindow::Day.budget());
+        let error = Error::Refused(Rejection::Held { scope, dimension, retry_after: Duration::from_secs(1) });
         let response = respond(&error, Family::Openai, RequestId([0; 16]));
         assert_eq!((response.status().as_u16(), &response.headers()["retry-after"]), (429, &HeaderValue::from(1)));
         assert!(!response.headers().contains_key("x-should-retry"));
@@ -381,12 +389,12 @@ mod tests {
     #[test]
     fn an_oversized_request_error_names_the_setting_that_would_admit_it() {
         let error =
-            Error::Refused(Refusal::NeverFits { dimension: Dimension::Tokens, most: 30_000, of: LimitOwner::Model });
-        assert_eq!(shape(&error).code, Some("request_exceeds_limit"));
+            Error::Refused(Rejection::NeverFits { dimension: Dimension::Tokens, most: 30_000, of: LimitOwner::Model });
+        assert_eq!(classify(&error).code, Some("request_exceeds_limit"));
         let message = error.to_string();
         assert!(message.contains("30,000") && message.contains("`max_tokens_per_min`"), "{message}");
         // No API key setting helps while the key cannot be looked up.
-        let error = Refusal::NeverFits { dimension: Dimension::Tokens, most: 100, of: LimitOwner::UncheckedKeys };
+        let error = Rejection::NeverFits { dimension: Dimension::Tokens, most: 100, of: LimitOwner::UncheckedKeys };
         let message = Error::Refused(error).to_string();
         assert!(message.contains("cannot verify API keys") && !message.contains('`'), "{message}");
     }
@@ -410,7 +418,7 @@ mod tests {
         let rejected = |dimension: Dimension, millis: u64| {
             let scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
             let retry_after = Duration::from_millis(millis);
-            Error::Refused(Refusal::Tenant { scope, dimension, retry_after, most: Some(10), shortfall: None })
+            Error::Refused(Rejection::Tenant { scope, dimension, retry_after, most: Some(10), shortfall: None })
         };
         for family in Family::ALL {
             // Applications built on the OpenAI and Gemini SDKs match this phrase to stop retrying.

@@ -5,16 +5,16 @@ pub mod catalog;
 mod limits;
 
 pub use limits::Subject;
-pub(crate) use limits::{allowance, amount};
+pub(crate) use limits::{describe_quota, format_amount};
 
-use crate::rejection::Refusal;
+use crate::rejection::Rejection;
 use ledger::model::Dimension;
-use limits::{rejection, retry_in};
+use limits::{rejection_message, retry_in};
 use std::borrow::Cow;
 use std::time::Duration;
 
 /// The maximum number of characters of client input that an error message quotes.
-const SHOWN_CHARS_MAX: usize = 200;
+const QUOTED_CHARS_MAX: usize = 200;
 
 /// The reason why a request does not get an upstream response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,7 +60,7 @@ pub enum Error {
     /// The API key is not allowed to use this model.
     #[error(
         "This API key is not allowed to use model \"{}\". Call `GET /v1/models` to list the models that you can use.",
-        short(model)
+        truncate_input(model)
     )]
     ModelNotAllowed {
         /// The requested model.
@@ -93,7 +93,7 @@ pub enum Error {
         address: String,
     },
     /// No pool serves this model.
-    #[error("Model \"{}\" does not exist. Call `GET /v1/models` to list the available models.", short(model))]
+    #[error("Model \"{}\" does not exist. Call `GET /v1/models` to list the available models.", truncate_input(model))]
     UnknownModel {
         /// The requested model.
         model: String,
@@ -103,8 +103,8 @@ pub enum Error {
         "Model \"{}\" has no price for {kind}, so the request cannot be charged to your budget. Ask an \
          administrator to set a price, e.g. with `gateway model price set {} {options}`, or with `--free` if the \
          model costs nothing.",
-        short(model),
-        store::format::word(&short(model))
+        truncate_input(model),
+        store::format::shell_quote(&truncate_input(model))
     )]
     NoPrice {
         /// The requested model.
@@ -117,7 +117,7 @@ pub enum Error {
     /// None of the model's targets supports this endpoint type.
     #[error(
         "The provider of model \"{}\" does not support {kind}. Use a model with an OpenAI-compatible provider.",
-        short(model)
+        truncate_input(model)
     )]
     NoSuchKind {
         /// The requested model.
@@ -139,19 +139,19 @@ pub enum Error {
     #[error("This gateway node cannot accept file uploads because its disk is full or failing. Try again later.")]
     UploadUnwritten,
     /// The previous response that the request continues from is not stored or is incomplete.
-    #[error("Previous response with id '{}' not found.", short(id))]
+    #[error("Previous response with id '{}' not found.", truncate_input(id))]
     UnknownPrevious {
         /// The requested response ID.
         id: String,
     },
     /// The API key has no response with this ID.
-    #[error("Response with id '{}' not found.", short(id))]
+    #[error("Response with id '{}' not found.", truncate_input(id))]
     UnknownResponse {
         /// The requested response ID.
         id: String,
     },
     /// The caller has no such file or batch.
-    #[error("No {what} with ID \"{}\" was found.", short(id))]
+    #[error("No {what} with ID \"{}\" was found.", truncate_input(id))]
     UnknownObject {
         /// The type of the requested object.
         what: &'static str,
@@ -192,7 +192,11 @@ pub enum Error {
         problem: String,
     },
     /// The route does not exist.
-    #[error("Unknown request URL: {} {}. Check the path and your client's base URL.", short(method), short(path))]
+    #[error(
+        "Unknown request URL: {} {}. Check the path and your client's base URL.",
+        truncate_input(method),
+        truncate_input(path)
+    )]
     UnknownRoute {
         /// The request's method.
         method: String,
@@ -200,7 +204,7 @@ pub enum Error {
         path: String,
     },
     /// The route does not support this HTTP method.
-    #[error("This endpoint does not support the {} method.", short(method))]
+    #[error("This endpoint does not support the {} method.", truncate_input(method))]
     MethodNotAllowed {
         /// The request's method.
         method: String,
@@ -242,7 +246,7 @@ pub enum Error {
         limit: usize,
     },
     /// Queued and running requests have exhausted the memory budget for bodies.
-    #[error("{} {}", no_memory(*is_of_key), retry_in(*retry_after))]
+    #[error("{} {}", no_memory_message(*is_of_key), retry_in(*retry_after))]
     NoMemory {
         /// Whether only this API key's share of the budget is exhausted.
         is_of_key: bool,
@@ -256,8 +260,8 @@ pub enum Error {
     #[error("The connection was interrupted before the full request body arrived. Send the request again.")]
     BodyBroken,
     /// Admission control rejected the request.
-    #[error("{}", rejection(.0, &Subject::default()))]
-    Refused(Refusal),
+    #[error("{}", rejection_message(.0, &Subject::default()))]
+    Refused(Rejection),
     /// The key stores are unreachable, and no cache layer has the API key.
     #[error("The gateway cannot verify your API key because the key store is unavailable. Try again in 1 s.")]
     KeysUnavailable,
@@ -369,7 +373,7 @@ impl Error {
     /// Returns the message for the client, with the names and limits that `subject` adds.
     pub(crate) fn describe(&self, subject: &Subject<'_>) -> String {
         match self {
-            Self::Refused(refusal) => rejection(refusal, subject),
+            Self::Refused(refusal) => rejection_message(refusal, subject),
             Self::OutsideRegions { .. }
             | Self::UpstreamBusy { .. }
             | Self::UpstreamWithoutCredit
@@ -383,7 +387,7 @@ impl Error {
                 let model = subject.model();
                 let text = self.to_string();
                 match text.strip_prefix("This model") {
-                    Some(rest) => format!("{}{rest}", capitalized(&model)),
+                    Some(rest) => format!("{}{rest}", capitalize(&model)),
                     None => text.replacen("this model", &model, 1),
                 }
             }
@@ -395,16 +399,16 @@ impl Error {
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Refused(
-                Refusal::QueueFull { retry_after, .. }
-                | Refusal::QueueTimeout { retry_after, .. }
-                | Refusal::Tenant { retry_after, .. }
-                | Refusal::Held { retry_after, .. }
-                | Refusal::Unavailable { retry_after },
+                Rejection::QueueFull { retry_after, .. }
+                | Rejection::QueueTimeout { retry_after, .. }
+                | Rejection::Tenant { retry_after, .. }
+                | Rejection::Held { retry_after, .. }
+                | Rejection::Unavailable { retry_after },
             )
             | Self::UpstreamBusy { retry_after }
             | Self::NoMemory { retry_after, .. }
             | Self::CircuitOpen { retry_after } => Some(*retry_after),
-            Self::Refused(Refusal::UpgradePending)
+            Self::Refused(Rejection::UpgradePending)
             | Self::KeysUnavailable
             | Self::KeysUndecided
             | Self::ResponsesUnavailable
@@ -421,16 +425,16 @@ impl Error {
     }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
+impl From<Rejection> for Error {
+    fn from(refusal: Rejection) -> Self {
         Self::Refused(refusal)
     }
 }
 
 /// Truncates client input for use in an error message. An API key that was sent in the wrong place is cut to its
 /// identifying prefix.
-pub fn short(text: &str) -> String {
-    let long = text.char_indices().nth(SHOWN_CHARS_MAX).map(|(end, _)| end);
+pub fn truncate_input(text: &str) -> String {
+    let long = text.char_indices().nth(QUOTED_CHARS_MAX).map(|(end, _)| end);
     let key = text.find("tok_").map(|at| at + 12).filter(|&end| end < text.len() && text.is_char_boundary(end));
     match long.into_iter().chain(key).min() {
         Some(end) => format!("{}...", &text[..end]),
@@ -439,7 +443,7 @@ pub fn short(text: &str) -> String {
 }
 
 /// Makes the first letter of `text` upper case.
-pub(crate) fn capitalized(text: &str) -> String {
+pub(crate) fn capitalize(text: &str) -> String {
     let mut text = text.to_owned();
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();
@@ -447,7 +451,7 @@ pub(crate) fn capitalized(text: &str) -> String {
     text
 }
 
-fn no_memory(is_of_key: bool) -> &'static str {
+fn no_memory_message(is_of_key: bool) -> &'static str {
     match is_of_key {
         true => "This API key has too many large requests queued or in progress.",
         false => "This gateway node has too many large requests queued or in progress.",

@@ -49,5 +49,5 @@ pub use cores::{CoreThreads, Cores};
 pub use error::Error;
 pub use rejected_clients::RejectedClients;
 pub use request_context::Arrival;
-pub use response_store::Answers;
+pub use response_store::ResponseStoreHandle;
 pub use routing::BadPool;

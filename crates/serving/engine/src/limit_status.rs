@@ -20,7 +20,7 @@ pub struct Queue {
 }
 
 /// A view of the state of the limits. All methods that return data read from memory and return immediately.
-pub trait Board: Send + Sync {
+pub trait LimitStatus: Send + Sync {
     /// Returns the tightest rate limit of each kind that applies to a caller in a pool.
     fn rates(&self, _pool: &str, _tenants: &Tenants) -> Rates {
         Rates::default()
@@ -42,7 +42,7 @@ pub trait Board: Send + Sync {
     }
 
     /// Returns the number of queued requests per priority, across all pools on this node.
-    fn waiting(&self) -> Vec<u64> {
+    fn queued_by_priority(&self) -> Vec<u64> {
         Vec::new()
     }
 
@@ -69,12 +69,12 @@ pub trait Board: Send + Sync {
     }
 
     /// Returns the degraded mode of each pool. The list is empty while the node can reach a majority.
-    fn modes(&self) -> Vec<DegradedMode> {
+    fn degraded_modes(&self) -> Vec<DegradedMode> {
         Vec::new()
     }
 
     /// Returns the name of a pool's degraded mode while the node cannot reach a majority.
-    fn degraded(&self, _pool: &str) -> Option<&'static str> {
+    fn degraded_mode_name(&self, _pool: &str) -> Option<&'static str> {
         None
     }
 
@@ -125,11 +125,11 @@ pub fn mode_name(mode: DegradedMode) -> &'static str {
     }
 }
 
-/// A [`Board`] that reports no limits.
+/// A [`LimitStatus`] that reports no limits.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Blank;
+pub struct NoLimits;
 
-impl Board for Blank {}
+impl LimitStatus for NoLimits {}
 
 /// The rate limits that apply to a caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,8 +11,8 @@ pub mod targets;
 pub(crate) mod text;
 mod token_accuracy;
 
-use crate::admission::Path;
-use crate::limit_status::Board;
+use crate::admission::AdmissionPath;
+use crate::limit_status::LimitStatus;
 use gateway_config::{DegradedMode, KeyMode};
 use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry,
@@ -22,7 +22,7 @@ use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::identity::Identity;
-use token_accuracy::Counting;
+use token_accuracy::TokenAccuracy;
 
 /// Histogram buckets from 100 µs, the scale of local admission, up to the longest queue waits.
 const WAIT_BUCKETS: [f64; 18] =
@@ -33,7 +33,7 @@ const OVERHEAD_BUCKETS: [f64; 12] =
 
 /// The outcome of a request, as counted in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestEnd {
+pub enum RequestOutcome {
     /// The response had a 2xx status and was sent completely.
     Ok,
     /// The response had a non-2xx status.
@@ -57,7 +57,7 @@ pub struct Metrics {
     degraded: IntGaugeVec,
     starvation_prevented: IntCounter,
     overrun_tokens: IntCounter,
-    pub counting: Counting,
+    pub counting: TokenAccuracy,
     tool_loops: [IntCounter; 2],
     overhead: Histogram,
     /// The upstream time to the first byte and to the last byte, by target.
@@ -201,7 +201,7 @@ impl Metrics {
                 "tokligence_reservation_overrun_tokens_total",
                 "Tokens used in excess of the amount reserved.",
             )?,
-            counting: Counting::new(&registry)?,
+            counting: TokenAccuracy::new(&registry)?,
             tool_loops: ["warned", "refused"].map(|action| loops.with_label_values(&[action])),
             overhead,
             upstream: [first_byte, whole],
@@ -226,7 +226,7 @@ impl Metrics {
     }
 
     /// Counts a request in which a tool call repeats.
-    pub fn tool_loop(&self, is_refused: bool) {
+    pub fn record_tool_loop(&self, is_refused: bool) {
         self.tool_loops[usize::from(is_refused)].inc();
     }
 
@@ -237,11 +237,11 @@ impl Metrics {
 
     /// Records an admitted request. `since` is the time since its arrival, excluding time spent on the client and on
     /// upstreams.
-    pub fn admitted(&self, path: Path, priority: u8, since: Duration) {
+    pub fn record_admission(&self, path: AdmissionPath, priority: u8, since: Duration) {
         let path = match path {
-            Path::Local => 0,
-            Path::Direct => 1,
-            Path::Queued => 2,
+            AdmissionPath::Local => 0,
+            AdmissionPath::Direct => 1,
+            AdmissionPath::Queued => 2,
         };
         self.admissions[path].inc();
         let last = self.waits.len() - 1;
@@ -250,34 +250,34 @@ impl Metrics {
 
     /// Counts request fields that were dropped in translation. Unknown field names share one label, to bound
     /// cardinality.
-    pub fn left_out(&self, members: &[Cow<'static, str>]) {
+    pub fn record_dropped_fields(&self, members: &[Cow<'static, str>]) {
         for member in members {
             let label = if let Cow::Borrowed(known) = member { known } else { "other" };
             self.left_out.with_label_values(&[label]).inc();
         }
     }
 
-    pub fn retried(&self, provider: &str) {
+    pub fn record_retry(&self, provider: &str) {
         self.retries.with_label_values(&[provider]).inc();
     }
 
-    pub fn overhead_us(&self, us: u64) {
+    pub fn record_overhead(&self, us: u64) {
         self.overhead.observe(Duration::from_micros(us).as_secs_f64());
     }
 
-    pub fn upstream_began(&self, target: &str, us: u64) {
+    pub fn record_first_byte(&self, target: &str, us: u64) {
         self.upstream[0].with_label_values(&[target]).observe(Duration::from_micros(us).as_secs_f64());
     }
 
-    pub fn upstream_took(&self, target: &str, us: u64) {
+    pub fn record_upstream_time(&self, target: &str, us: u64) {
         self.upstream[1].with_label_values(&[target]).observe(Duration::from_micros(us).as_secs_f64());
     }
 
-    pub fn ended(&self, ended: RequestEnd) {
+    pub fn record_outcome(&self, ended: RequestOutcome) {
         self.ended[ended as usize].inc();
     }
 
-    pub fn settled(&self, prompt: u64, completion: u64, reserved: u64) {
+    pub fn record_settlement(&self, prompt: u64, completion: u64, reserved: u64) {
         self.tokens[0].inc_by(prompt);
         self.tokens[1].inc_by(completion);
         self.overrun_tokens.inc_by(prompt.saturating_add(completion).saturating_sub(reserved));
@@ -288,8 +288,8 @@ impl Metrics {
     /// # Errors
     ///
     /// Returns an error if a metric cannot be encoded, which indicates a bug.
-    pub fn render(&self, board: &dyn Board, identity: &Identity) -> prometheus::Result<Vec<u8>> {
-        let waiting = board.waiting();
+    pub fn render(&self, board: &dyn LimitStatus, identity: &Identity) -> prometheus::Result<Vec<u8>> {
+        let waiting = board.queued_by_priority();
         for priority in 0..self.waits.len().max(waiting.len()) {
             let depth = i64::try_from(waiting.get(priority).copied().unwrap_or(0)).unwrap_or(i64::MAX);
             self.queue_depth.with_label_values(&[priority.to_string()]).set(depth);
@@ -300,7 +300,7 @@ impl Metrics {
         self.lease_age.set(board.lease_age().unwrap_or_default().as_secs_f64());
         self.inversion.set(board.inversion_max().as_secs_f64() * 1_000.0);
         let down = identity.stores_are_down();
-        self.fill_degraded(&board.modes(), down.then(|| identity.mode()));
+        self.fill_degraded(&board.degraded_modes(), down.then(|| identity.mode()));
         let (from_shares, without_limits) = board.served_without_lease();
         for (counter, served) in self.served_without_lease.iter().zip([from_shares, without_limits]) {
             counter.inc_by(served.saturating_sub(counter.get()));
@@ -347,7 +347,7 @@ mod tests {
 
     struct One;
 
-    impl Board for One {
+    impl LimitStatus for One {
         fn pools(&self) -> Vec<PoolGauge> {
             let tokens = Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 });
             vec![PoolGauge {
@@ -358,7 +358,7 @@ mod tests {
             }]
         }
 
-        fn waiting(&self) -> Vec<u64> {
+        fn queued_by_priority(&self) -> Vec<u64> {
             vec![0, 3]
         }
     }
@@ -370,7 +370,7 @@ mod tests {
     #[tokio::test]
     async fn capacity_is_exported_as_an_absolute_value_and_a_ratio() {
         let metrics = Metrics::new(2).unwrap();
-        metrics.admitted(Path::Queued, 200, Duration::from_millis(3));
+        metrics.record_admission(AdmissionPath::Queued, 200, Duration::from_millis(3));
         let text =
             String::from_utf8(metrics.render(&One, &identity(&tempfile::tempdir().unwrap()).await).unwrap()).unwrap();
         for line in [

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 const TREE_BYTES_MAX: usize = 256 << 10;
 
 /// The minimum size of a body that uses the lane for the largest bodies.
-const LARGEST_MIN: usize = 4 << 20;
+const HUGE_BODY_BYTES_MIN: usize = 4 << 20;
 
 /// The concurrency limits: one permit per CPU for large bodies, and half as many for the largest bodies.
 static LANES: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
@@ -33,25 +33,25 @@ pub async fn off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    if body.len() > TREE_BYTES_MAX { elsewhere(body, work).await } else { Ok(work(body)) }
+    if body.len() > TREE_BYTES_MAX { run_blocking(body, work).await } else { Ok(work(body)) }
 }
 
 /// Runs `work` like [`off_reactor`], with a threshold for work that only scans a body's JSON or copies its strings.
 /// Such work is several times faster.
-pub async fn pass_off_reactor<T: Send + 'static>(
+pub async fn scan_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    if is_large(body) { elsewhere(body, work).await } else { Ok(work(body)) }
+    if is_large(body) { run_blocking(body, work).await } else { Ok(work(body)) }
 }
 
 /// Runs `work` like [`off_reactor`], with a threshold for work that processes a body word by word, such as counting
 /// tokens or searching. Such work is many times slower.
-pub async fn words_off_reactor<T: Send + 'static>(
+pub async fn analyze_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    if body.len() > INLINE_BYTES_MAX { elsewhere(body, work).await } else { Ok(work(body)) }
+    if body.len() > INLINE_BYTES_MAX { run_blocking(body, work).await } else { Ok(work(body)) }
 }
 
 /// Waits for as long as a large body that arrives now would wait for a thread.
@@ -59,11 +59,11 @@ pub(crate) async fn wait_for_worker() {
     drop(LANES[0].acquire().await);
 }
 
-async fn elsewhere<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let lane = &LANES[usize::from(body.len() >= LARGEST_MIN)];
+    let lane = &LANES[usize::from(body.len() >= HUGE_BODY_BYTES_MIN)];
     let turn = lane.acquire().await.map_err(|_| Error::Internal)?;
     let body = body.clone();
     let done = tokio::task::spawn_blocking(move || {

@@ -38,7 +38,7 @@ const WAIT_BUCKETS: [f64; 9] = [0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 1
 
 /// The overload protection of a node.
 pub struct Overload {
-    /// The throttles of each runtime, indexed by [`cores::here`].
+    /// The throttles of each runtime, indexed by [`cores::current_core`].
     throttles: Vec<Arc<Mutex<Throttles>>>,
     episode: Mutex<Episode>,
     shed: IntCounterVec,
@@ -54,10 +54,10 @@ impl Throttles {
         Self([Throttle::new(capacity), Throttle::new(capacity)])
     }
 
-    fn at(&mut self, stage: Stage) -> &mut Throttle {
-        let held_elsewhere = self.0[1 - stage as usize].held();
+    fn for_stage(&mut self, stage: Stage) -> &mut Throttle {
+        let held_elsewhere = self.0[1 - stage as usize].pending_count();
         let throttle = &mut self.0[stage as usize];
-        throttle.set_held_elsewhere(held_elsewhere);
+        throttle.set_other_pending(held_elsewhere);
         throttle
     }
 }
@@ -92,12 +92,12 @@ pub enum Stage {
 
 /// Returns the stages that a request passes, in order. The worker stage is last, so that no other queue can release a
 /// burst onto the workers.
-fn stages_of(body_bytes: u64) -> &'static [Stage] {
+fn stages_for_size(body_bytes: u64) -> &'static [Stage] {
     if body_bytes > INLINE_BYTES_MAX as u64 { &[Stage::Runtime, Stage::Workers] } else { &[Stage::Runtime] }
 }
 
 /// Returns the units of work of a request whose body has this length.
-fn cost_of(body_bytes: u64) -> u64 {
+fn work_units(body_bytes: u64) -> u64 {
     (1 + body_bytes / BYTES_PER_UNIT).min(UNITS_MAX)
 }
 
@@ -116,9 +116,9 @@ impl Overload {
         registry.register(Box::new(waits.clone()))?;
         // A waiting HTTP/1.1 request occupies a connection. A quarter of the connections stays free for other clients
         // and health checks.
-        let per_core = max_connections / 4 * 3 / cores::number();
+        let per_core = max_connections / 4 * 3 / cores::core_count();
         let capacity = |core: usize| if core == 0 { max_connections } else { per_core };
-        let throttles = (0..=cores::number()).map(|core| Arc::new(Mutex::new(Throttles::new(capacity(core)))));
+        let throttles = (0..=cores::core_count()).map(|core| Arc::new(Mutex::new(Throttles::new(capacity(core)))));
         Ok(Self { throttles: throttles.collect(), episode: Mutex::default(), shed, waiting, waits })
     }
 
@@ -128,23 +128,23 @@ impl Overload {
     ///
     /// Returns the stage at which the request must [`wait`](Self::wait).
     pub fn try_start(&self, body_bytes: u64) -> Result<(), Stage> {
-        let cost = cost_of(body_bytes);
+        let cost = work_units(body_bytes);
         let is_full = |stage: &&Stage| !self.with_throttle(**stage, |throttle| throttle.try_start(cost));
-        stages_of(body_bytes).iter().find(is_full).map_or(Ok(()), |stage| Err(*stage))
+        stages_for_size(body_bytes).iter().find(is_full).map_or(Ok(()), |stage| Err(*stage))
     }
 
     /// Records a request that is exempt from throttling. Each exempt request lets one throttled request start, so that
     /// a flood of exempt requests cannot starve the others.
-    pub fn note_exempt(&self) {
-        self.with_throttle(Stage::Runtime, Throttle::note_exempt);
+    pub fn record_exempt(&self) {
+        self.with_throttle(Stage::Runtime, Throttle::record_exempt);
     }
 
     /// Waits until a request has passed `first` and the later stages, or is shed. Dropping the future leaves the queue.
     pub async fn wait(&self, class: Class, body_bytes: u64, first: Stage) -> Verdict {
         let arrived_us = boot_us();
-        let cost = cost_of(body_bytes);
-        let _counted = Counted::new(&self.waiting);
-        for stage in stages_of(body_bytes).iter().skip_while(|stage| **stage != first) {
+        let cost = work_units(body_bytes);
+        let _counted = GaugeGuard::new(&self.waiting);
+        for stage in stages_for_size(body_bytes).iter().skip_while(|stage| **stage != first) {
             let (sender, verdict) = oneshot::channel();
             self.with_throttle(*stage, |throttle| throttle.enqueue(class, cost, sender));
             if verdict.await != Ok(Verdict::Start) {
@@ -182,14 +182,14 @@ impl Overload {
 
     /// Returns whether requests have been waiting for CPU for longer than a burst lasts.
     pub fn is_sustained(&self) -> bool {
-        self.throttles.iter().any(|throttles| throttles.lock().0.iter().any(Throttle::is_standing))
+        self.throttles.iter().any(|throttles| throttles.lock().0.iter().any(Throttle::has_standing_queue))
     }
 
     /// Changes one of this runtime's throttles, and starts its rounds if it needs them.
     fn with_throttle<T>(&self, stage: Stage, change: impl FnOnce(&mut Throttle) -> T) -> T {
-        let shared = &self.throttles[cores::here()];
+        let shared = &self.throttles[cores::current_core()];
         let mut throttles = shared.lock();
-        let throttle = throttles.at(stage);
+        let throttle = throttles.for_stage(stage);
         let outcome = change(throttle);
         if throttle.start_rounds() {
             drop(throttles);
@@ -210,7 +210,7 @@ async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
         let delay_us = now_us.saturating_sub(queued_us);
         // Tasks that other threads wake are in a second queue, which this task does not pass through.
         if runtime.global_queue_depth() <= REMOTE_TASKS_MAX || delay_us > PAUSE_DELAY_US {
-            if !throttles.lock().at(Stage::Runtime).end_round(delay_us) {
+            if !throttles.lock().for_stage(Stage::Runtime).end_round(delay_us) {
                 return;
             }
             queued_us = now_us;
@@ -229,8 +229,8 @@ async fn run_worker_rounds(throttles: Arc<Mutex<Throttles>>) {
         let queued_us = boot_us();
         off_reactor::wait_for_worker().await;
         let mut throttles = throttles.lock();
-        let throttle = throttles.at(Stage::Workers);
-        throttle.pass_time(queued_us.saturating_sub(started_us));
+        let throttle = throttles.for_stage(Stage::Workers);
+        throttle.advance_time(queued_us.saturating_sub(started_us));
         if !throttle.end_round(boot_us().saturating_sub(queued_us)) {
             return;
         }
@@ -238,16 +238,16 @@ async fn run_worker_rounds(throttles: Arc<Mutex<Throttles>>) {
 }
 
 /// A guard that keeps a gauge incremented until it is dropped.
-struct Counted<'a>(&'a IntGauge);
+struct GaugeGuard<'a>(&'a IntGauge);
 
-impl<'a> Counted<'a> {
+impl<'a> GaugeGuard<'a> {
     fn new(gauge: &'a IntGauge) -> Self {
         gauge.inc();
         Self(gauge)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -266,14 +266,14 @@ mod tests {
         for stage in stages {
             for _ in 0..900 {
                 let (sender, verdict) = oneshot::channel();
-                throttles.at(stage).enqueue(Class::ANONYMOUS, UNITS_MAX, sender);
+                throttles.for_stage(stage).enqueue(Class::ANONYMOUS, UNITS_MAX, sender);
                 clients.push(verdict);
             }
         }
         for stage in stages.into_iter().cycle().take(2 * 25) {
-            throttles.at(stage).end_round(100_000);
+            throttles.for_stage(stage).end_round(100_000);
         }
-        let held: usize = throttles.0.iter().map(Throttle::held).sum();
+        let held: usize = throttles.0.iter().map(Throttle::pending_count).sum();
         assert!((900..=1_000).contains(&held), "{held}");
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// Returns the name that a model has at its first target. Behind a pattern such as `openai/*`, the name lacks the
 /// provider's prefix even if the target receives it.
 pub fn upstream_name(found: &ResolvedModel) -> Arc<str> {
-    let name = found.pool.first().model_named(&found.model);
+    let name = found.pool.first_target().upstream_model(&found.model);
     let prefix = found.pool.label.split_once('/').filter(|(prefix, rest)| !prefix.contains('*') && rest.contains('*'));
     let bare = prefix.and_then(|(prefix, _)| name.strip_prefix(prefix)?.strip_prefix('/'));
     bare.map(Arc::from).unwrap_or(name)
@@ -16,40 +16,41 @@ pub fn upstream_name(found: &ResolvedModel) -> Arc<str> {
 
 /// Returns the explicit or imported price of a request for `name`. The order is the requested name, the model behind an
 /// alias, the configured name or pattern, and the upstream name.
-pub fn own_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Option<Price> {
-    let by_name = [name, &found.model, &found.pool.label].into_iter().find_map(|name| prices.of(name));
-    by_name.or_else(|| prices.of(&upstream_name(found))).filter(Price::is_known)
+pub fn explicit_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Option<Price> {
+    let by_name = [name, &found.model, &found.pool.label].into_iter().find_map(|name| prices.get(name));
+    by_name.or_else(|| prices.get(&upstream_name(found))).filter(Price::is_known)
 }
 
 /// Returns the price that is set for one target as `MODEL@TARGET`.
 pub fn target_price(prices: &dyn Prices, found: &ResolvedModel, target: &Target) -> Option<Price> {
-    [&found.model, &found.pool.label].into_iter().find_map(|name| prices.of(&format!("{name}@{}", target.name)))
+    [&found.model, &found.pool.label].into_iter().find_map(|name| prices.get(&format!("{name}@{}", target.name)))
 }
 
 /// Returns the built-in list price of a model at a target, if list prices are enabled.
 pub fn list_price(prices: &dyn Prices, found: &ResolvedModel, target: &Target) -> Option<Price> {
     let seller = target.seller.as_ref().filter(|_| prices.uses_list_prices())?;
-    seller.price(&target.model_named(&found.model), &found.model).cloned()
+    seller.price(&target.upstream_model(&found.model), &found.model).cloned()
 }
 
 /// Returns the price of a request for `name` at the model's first target.
-pub fn first_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Option<Price> {
-    own_price(prices, name, found).or_else(|| list_price(prices, found, found.pool.first()))
+pub fn first_target_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Option<Price> {
+    explicit_price(prices, name, found).or_else(|| list_price(prices, found, found.pool.first_target()))
 }
 
 /// Returns the explicit or imported price of a model that a provider runs in addition to the requested model.
 ///
 /// `name` is the provider's name for the model, so the price of any configured model with that upstream name applies.
-pub fn own_secondary_price(prices: &dyn Prices, pools: &Pools, name: &str) -> Option<Price> {
+pub fn explicit_secondary_price(prices: &dyn Prices, pools: &Pools, name: &str) -> Option<Price> {
     let of_configured = || {
         let mut pools = pools.all().into_iter();
         pools.find_map(|pool| {
-            let has_name = pool.targets.iter().any(|target| *target.model_named(&pool.label) == *name);
-            has_name.then(|| prices.of(&pool.label)).flatten()
+            let has_name = pool.targets.iter().any(|target| *target.upstream_model(&pool.label) == *name);
+            has_name.then(|| prices.get(&pool.label)).flatten()
         })
     };
-    let behind_pattern = || own_price(prices, name, &pools.find(name).filter(|found| *upstream_name(found) == *name)?);
-    prices.of(name).or_else(of_configured).or_else(behind_pattern).filter(Price::is_known)
+    let behind_pattern =
+        || explicit_price(prices, name, &pools.find(name).filter(|found| *upstream_name(found) == *name)?);
+    prices.get(name).or_else(of_configured).or_else(behind_pattern).filter(Price::is_known)
 }
 
 /// Returns the list price of a model that `target` runs in addition to the requested model.

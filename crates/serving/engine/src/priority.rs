@@ -2,7 +2,7 @@
 //! The priority never exceeds what the key allows.
 
 use crate::error::Error;
-use dialects::chat::Service;
+use dialects::chat::RequestedTier;
 use gateway_config::Scheduling;
 use http::{HeaderMap, HeaderName};
 use ledger::model::{Priority, Scope, ScopeKind, TimedKind, TimedSubject, TimedValue};
@@ -21,7 +21,7 @@ pub(crate) const HEADER: &str = "x-tokligence-priority";
 pub(crate) const TIMEOUT_HEADER: &str = "x-tokligence-timeout-ms";
 
 /// The largest value that the priority header accepts, regardless of the number of configured levels.
-const ASKED_MAX: u8 = 31;
+const HEADER_VALUE_MAX: u8 = 31;
 
 /// The configured priority levels.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub struct Priorities {
 
 impl Priorities {
     /// Reads the priority levels from the scheduling configuration.
-    pub(crate) fn of(scheduling: &Scheduling) -> Self {
+    pub(crate) fn from_config(scheduling: &Scheduling) -> Self {
         let only = (!scheduling.priority_enabled).then_some(Priority(scheduling.default_priority));
         Self { levels: scheduling.priority_levels, only }
     }
@@ -46,18 +46,18 @@ impl Priorities {
 
 /// The priorities that schedules set for API keys and tiers.
 #[derive(Debug, Default)]
-pub struct TimedPriorities {
+pub struct ScheduledPriorities {
     /// Whether any scheduled priority is in effect. If not, requests skip the lookup.
     is_set: AtomicBool,
     of: RwLock<Arc<BTreeMap<TimedSubject, Priority>>>,
 }
 
-impl TimedPriorities {
+impl ScheduledPriorities {
     /// Applies the schedules that are in effect. A key whose priority was set manually keeps that priority.
     pub fn set(&self, rules: &TimeRules) {
         let subjects = rules.rules().iter().flat_map(|rule| &rule.sets).map(|(of, _)| of);
         let in_force = subjects.filter_map(|of| match rules.value(of, TimedKind::Priority) {
-            Some((TimedValue::Priority(priority), _)) if rules.by_hand(of, TimedKind::Priority).is_none() => {
+            Some((TimedValue::Priority(priority), _)) if rules.manual_override(of, TimedKind::Priority).is_none() => {
                 Some((of.clone(), Priority(priority)))
             }
             _ => None,
@@ -71,7 +71,7 @@ impl TimedPriorities {
     ///
     /// A schedule for the key takes precedence. A schedule for its tier applies only if the key has the tier's default
     /// priority.
-    pub fn of(&self, caller: &Caller) -> Option<Priority> {
+    pub fn for_caller(&self, caller: &Caller) -> Option<Priority> {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
         }
@@ -95,10 +95,10 @@ pub fn choose(
     caller: &Caller,
     by_time: Option<Priority>,
     headers: &HeaderMap,
-    service: Service,
+    service: RequestedTier,
     priorities: Priorities,
 ) -> Result<Priority, Error> {
-    let asked = asked(headers)?;
+    let asked = requested_priority(headers)?;
     let last = priorities.levels.saturating_sub(1);
     if let Some(only) = priorities.only {
         return Ok(only.min(Priority(last)));
@@ -106,9 +106,9 @@ pub fn choose(
     let own = by_time.unwrap_or(caller.priority);
     let wanted = match (asked, service) {
         (Some(asked), _) => asked,
-        (None, Service::Priority) => caller.ceiling.0.min(own.0),
-        (None, Service::Flex) => own.0.saturating_add(2),
-        (None, Service::Usual) => own.0,
+        (None, RequestedTier::Priority) => caller.ceiling.0.min(own.0),
+        (None, RequestedTier::Flex) => own.0.saturating_add(2),
+        (None, RequestedTier::Usual) => own.0,
     };
     let may = caller.ceiling.0.min(own.0);
     Ok(Priority(wanted.max(may).min(last)))
@@ -127,10 +127,10 @@ pub fn max_wait(headers: &HeaderMap, usual: Duration, most: Duration) -> Result<
     millis.map(|millis| Duration::from_millis(millis).min(most)).ok_or_else(|| Error::invalid(TIMEOUT_HEADER, problem))
 }
 
-fn asked(headers: &HeaderMap) -> Result<Option<u8>, Error> {
+fn requested_priority(headers: &HeaderMap) -> Result<Option<u8>, Error> {
     let Some(value) = headers.get(const { HeaderName::from_static(HEADER) }) else { return Ok(None) };
     // A header value that is not text is treated as an invalid priority.
-    let asked = priority_names::parse(value.to_str().unwrap_or_default(), ASKED_MAX);
+    let asked = priority_names::parse(value.to_str().unwrap_or_default(), HEADER_VALUE_MAX);
     let wrong = |problem| Error::invalid(HEADER, format!("The X-Tokligence-Priority header {problem}."));
     asked.map(|priority| Some(priority.0)).map_err(wrong)
 }
@@ -172,20 +172,20 @@ mod tests {
     #[test]
     fn a_request_can_lower_its_priority_and_raise_it_only_to_its_ceiling() {
         for (header, service, count, expected) in [
-            (None, Service::Usual, 10, 5),
-            (Some("9"), Service::Usual, 10, 9),
-            (Some("31"), Service::Usual, 10, 9),
-            (Some("0"), Service::Usual, 10, 3),
-            (Some("4"), Service::Priority, 10, 4),
-            (Some("Low"), Service::Usual, 10, 7),
-            (Some("critical"), Service::Usual, 10, 3),
+            (None, RequestedTier::Usual, 10, 5),
+            (Some("9"), RequestedTier::Usual, 10, 9),
+            (Some("31"), RequestedTier::Usual, 10, 9),
+            (Some("0"), RequestedTier::Usual, 10, 3),
+            (Some("4"), RequestedTier::Priority, 10, 4),
+            (Some("Low"), RequestedTier::Usual, 10, 7),
+            (Some("critical"), RequestedTier::Usual, 10, 3),
             // A name maps to a fixed number, which is clamped to the last level.
-            (Some("background"), Service::Usual, 32, 9),
-            (Some("background"), Service::Usual, 6, 5),
-            (None, Service::Priority, 10, 3),
-            (None, Service::Flex, 10, 7),
-            (None, Service::Flex, 6, 5),
-            (None, Service::Usual, 3, 2),
+            (Some("background"), RequestedTier::Usual, 32, 9),
+            (Some("background"), RequestedTier::Usual, 6, 5),
+            (None, RequestedTier::Priority, 10, 3),
+            (None, RequestedTier::Flex, 10, 7),
+            (None, RequestedTier::Flex, 6, 5),
+            (None, RequestedTier::Usual, 3, 2),
         ] {
             let mut headers = HeaderMap::new();
             if let Some(header) = header {
@@ -200,11 +200,11 @@ mod tests {
     fn all_requests_have_the_same_priority_when_priorities_are_disabled() {
         let off = |levels, default| {
             let scheduling = Scheduling { priority_levels: levels, default_priority: default, ..Scheduling::default() };
-            Priorities::of(&Scheduling { priority_enabled: false, ..scheduling })
+            Priorities::from_config(&Scheduling { priority_enabled: false, ..scheduling })
         };
         let mut headers = HeaderMap::new();
         headers.insert(HEADER, HeaderValue::from_static("0"));
-        let choose = |priorities| choose(&caller(1, 0), None, &headers, Service::Priority, priorities).unwrap();
+        let choose = |priorities| choose(&caller(1, 0), None, &headers, RequestedTier::Priority, priorities).unwrap();
         assert_eq!(
             (choose(off(10, 5)), choose(off(10, 7)), choose(off(3, 5))),
             (Priority(5), Priority(7), Priority(2))
@@ -216,8 +216,11 @@ mod tests {
         let headers = HeaderMap::new();
         let at =
             |by_time, service| choose(&caller(5, 3), Some(Priority(by_time)), &headers, service, levels(10)).unwrap().0;
-        assert_eq!([at(1, Service::Usual), at(1, Service::Priority), at(8, Service::Usual)], [1, 1, 8]);
-        assert_eq!(at(8, Service::Priority), 3, "what it may ask for stays");
+        assert_eq!(
+            [at(1, RequestedTier::Usual), at(1, RequestedTier::Priority), at(8, RequestedTier::Usual)],
+            [1, 1, 8]
+        );
+        assert_eq!(at(8, RequestedTier::Priority), 3, "what it may ask for stays");
     }
 
     #[test]
@@ -225,7 +228,7 @@ mod tests {
         for bad in ["", "-1", "hihg", "1.5", "256", "32"] {
             let mut headers = HeaderMap::new();
             headers.insert(HEADER, HeaderValue::from_static(bad));
-            assert!(choose(&caller(5, 5), None, &headers, Service::Usual, levels(10)).is_err(), "{bad}");
+            assert!(choose(&caller(5, 5), None, &headers, RequestedTier::Usual, levels(10)).is_err(), "{bad}");
         }
     }
 }

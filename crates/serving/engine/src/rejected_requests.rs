@@ -3,7 +3,7 @@
 
 use crate::envelope;
 use crate::error::Error;
-use crate::rejection::Refusal;
+use crate::rejection::Rejection;
 use crate::request_context::RequestContext;
 use ledger::model::Scope;
 use parking_lot::Mutex;
@@ -14,15 +14,15 @@ use std::time::Duration;
 use store::usage::RequestId;
 
 /// The maximum number of rejected requests that are kept.
-const KEPT: usize = 10_000;
+const ENTRIES_MAX: usize = 10_000;
 /// The window in which rejections for the same reason form one burst.
-const BURST: Duration = Duration::from_secs(10);
+const BURST_WINDOW: Duration = Duration::from_secs(10);
 /// The maximum number of bursts that are logged individually per window. The rest are summarized in one more line.
-const LINES_MAX: usize = 9;
+const LOG_LINES_MAX: usize = 9;
 
 /// A request that was rejected.
 #[derive(Clone, Debug)]
-pub struct RefusedRequest {
+pub struct RejectedRequest {
     /// The wall-clock time of the rejection, in microseconds since the Unix epoch.
     pub at_us: u64,
     /// The request ID that the client received.
@@ -44,33 +44,33 @@ pub struct RefusedRequest {
 }
 
 /// The attributes that the requests of a burst share: key ID, reason and limit owner.
-type Alike = (Option<[u8; 16]>, &'static str, Option<Scope>);
+type BurstKey = (Option<[u8; 16]>, &'static str, Option<Scope>);
 
 #[derive(Debug)]
 struct Burst {
     count: u64,
-    first: RefusedRequest,
+    first: RejectedRequest,
     last: RequestId,
 }
 
 /// The recently rejected requests. Clones share the same list.
 #[derive(Clone, Debug, Default)]
-pub struct RefusedRequests(Arc<Inner>);
+pub struct RejectedRequests(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    kept: Mutex<VecDeque<RefusedRequest>>,
-    bursts: Mutex<BTreeMap<Alike, Burst>>,
+    kept: Mutex<VecDeque<RejectedRequest>>,
+    bursts: Mutex<BTreeMap<BurstKey, Burst>>,
 }
 
-impl RefusedRequests {
-    pub fn note(&self, context: &RequestContext, error: &Error) {
+impl RejectedRequests {
+    pub fn record(&self, context: &RequestContext, error: &Error) {
         let (status, reason) = envelope::status_and_reason(error);
         let limit_of = match error {
-            Error::Refused(Refusal::Tenant { scope, .. } | Refusal::Held { scope, .. }) => Some(*scope),
+            Error::Refused(Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. }) => Some(*scope),
             _ => None,
         };
-        let refused = RefusedRequest {
+        let refused = RejectedRequest {
             at_us: base::clock::wall_us(),
             id: context.arrival.id,
             status,
@@ -83,13 +83,13 @@ impl RefusedRequests {
         };
         self.add_to_burst(&refused);
         let mut kept = self.0.kept.lock();
-        if kept.len() == KEPT {
+        if kept.len() == ENTRIES_MAX {
             kept.pop_front();
         }
         kept.push_back(refused);
     }
 
-    fn add_to_burst(&self, refused: &RefusedRequest) {
+    fn add_to_burst(&self, refused: &RejectedRequest) {
         let alike = (refused.key.as_ref().map(|(id, _)| *id), refused.reason, refused.limit_of);
         let mut bursts = self.0.bursts.lock();
         let is_first = bursts.is_empty();
@@ -99,7 +99,7 @@ impl RefusedRequests {
         if is_first && let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let this = self.clone();
             runtime.spawn(async move {
-                tokio::time::sleep(BURST).await;
+                tokio::time::sleep(BURST_WINDOW).await;
                 this.log_bursts();
             });
         }
@@ -108,13 +108,13 @@ impl RefusedRequests {
     fn log_bursts(&self) {
         let mut bursts: Vec<Burst> = std::mem::take(&mut *self.0.bursts.lock()).into_values().collect();
         bursts.sort_by_key(|burst| std::cmp::Reverse(burst.count));
-        for Burst { count, first, last } in bursts.iter().take(LINES_MAX) {
+        for Burst { count, first, last } in bursts.iter().take(LOG_LINES_MAX) {
             let key = first.key.as_ref().map_or("", |(_, name)| name);
             let limit_of = first.limit_of.map(store::format::scope).unwrap_or_default();
-            let RefusedRequest { id, reason, status, .. } = first;
+            let RejectedRequest { id, reason, status, .. } = first;
             tracing::warn!(count, key, reason, status, limit_of, first = %id, last = %last, "requests were rejected");
         }
-        let others = &bursts[LINES_MAX.min(bursts.len())..];
+        let others = &bursts[LOG_LINES_MAX.min(bursts.len())..];
         if !others.is_empty() {
             let count: u64 = others.iter().map(|burst| burst.count).sum();
             tracing::warn!(count, keys_and_reasons = others.len(), "additional requests were rejected");
@@ -122,14 +122,14 @@ impl RefusedRequests {
     }
 
     /// Returns up to `most` rejected requests that match `is_wanted`, newest first.
-    pub fn latest(&self, most: usize, is_wanted: impl Fn(&RefusedRequest) -> bool) -> Vec<RefusedRequest> {
+    pub fn latest(&self, most: usize, is_wanted: impl Fn(&RejectedRequest) -> bool) -> Vec<RejectedRequest> {
         self.0.kept.lock().iter().rev().filter(|refused| is_wanted(refused)).take(most).cloned().collect()
     }
 
     /// Groups the rejections since `wall_us` by key, reason and limit owner. Returns the count and the latest request
     /// of each group, largest group first.
-    pub fn since(&self, wall_us: u64) -> Vec<(u64, RefusedRequest)> {
-        let mut counts: BTreeMap<Alike, (u64, RefusedRequest)> = BTreeMap::new();
+    pub fn groups_since(&self, wall_us: u64) -> Vec<(u64, RejectedRequest)> {
+        let mut counts: BTreeMap<BurstKey, (u64, RejectedRequest)> = BTreeMap::new();
         for refused in self.0.kept.lock().iter().rev().take_while(|refused| refused.at_us >= wall_us) {
             let alike = (refused.key.as_ref().map(|(id, _)| *id), refused.reason, refused.limit_of);
             counts.entry(alike).or_insert_with(|| (0, refused.clone())).0 += 1;

@@ -10,7 +10,7 @@ pub const FREE_TIER: Scope = Scope { kind: ScopeKind::Team, id: *b"marketplace/f
 
 /// The reason that a request was not admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// The queue for the request's model and priority is full.
     QueueFull {
         /// The limit that requires the longest wait.

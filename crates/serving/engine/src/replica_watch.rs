@@ -7,13 +7,13 @@ mod engines;
 mod gauges;
 
 use crate::app::App;
-use crate::replicas::at;
+use crate::replicas::replica_url;
 use crate::routing::Pool;
-use discovery::Finder;
-use engines::{Engine, Trouble};
+use discovery::ReplicaFinder;
+use engines::{Engine, EngineError};
 use gateway_config::Replicas;
 use jobs::{Job, Reporter};
-use ledger::entry::{Op, Reading, ReplicaChange, ReplicaCheck, ReplicaId};
+use ledger::entry::{EngineMetrics, Op, ReplicaChange, ReplicaCheck, ReplicaId};
 use ledger::state::{ReplicaRow, ReplicaSet, ReplicaStatus};
 use parking_lot::Mutex;
 use raft::Leader;
@@ -32,22 +32,22 @@ const TICK_US: u64 = 250_000;
 const IDLE_TICKS: u32 = 4;
 
 /// The health check intervals for a healthy and an unhealthy engine. Some engines generate a token for each check.
-const HEALTH_EVERY: Duration = Duration::from_secs(2);
-const UNWELL_EVERY: Duration = Duration::from_millis(500);
+const HEALTHY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const UNHEALTHY_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The polling interval when no model has replicas.
-const REST: Duration = Duration::from_secs(30);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Starts the job that watches the replicas of all models whenever this node is the leader.
 pub fn start(app: &Arc<App>, leader: Leader) {
-    app.replicas.begin(leader.clone());
+    app.replicas.set_leader(leader.clone());
     app.jobs().supervise(Job::new("replica-models").leader_only(), (app.clone(), leader), |(app, leader), reporter| {
         Box::pin(watch_models(app, leader, reporter))
     });
 }
 
 async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
-    let mut changes = app.pools.changes();
+    let mut changes = app.pools.subscribe();
     let mut watched: BTreeMap<Arc<str>, (Arc<Pool>, AbortOnDropHandle<()>)> = BTreeMap::new();
     loop {
         let pools: Vec<Arc<Pool>> = app.pools.all().into_iter().filter(|pool| pool.replicas.is_some()).collect();
@@ -57,7 +57,7 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
             let Some(config) = pool.replicas.clone().filter(|_| !watched.contains_key(&pool.label)) else {
                 continue;
             };
-            let model = Model {
+            let model = ModelWatcher {
                 app: app.clone(),
                 leader: leader.clone(),
                 pool: pool.clone(),
@@ -71,10 +71,11 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
         }
         let gone = leader.with_state(|state| {
             let sets = state.replica_sets().filter(|(name, _)| !pools.iter().any(|pool| pool.label == **name));
-            sets.flat_map(|(name, set)| ends(set).map(|change| Op::Replicas { pool: name.clone(), change }))
+            sets.flat_map(|(name, set)| removal_changes(set).map(|change| Op::Replicas { pool: name.clone(), change }))
                 .collect::<Vec<_>>()
         });
-        let rest = if pools.is_empty() && gone.is_empty() { REST } else { Duration::from_micros(TICK_US) };
+        let rest =
+            if pools.is_empty() && gone.is_empty() { IDLE_POLL_INTERVAL } else { Duration::from_micros(TICK_US) };
         if leads && !gone.is_empty() {
             // If this proposal is lost, the next iteration makes it again.
             reporter.report(&leader.propose(gone).await);
@@ -86,14 +87,14 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
 }
 
 /// Returns the changes that remove the replicas of a model that is no longer configured to have any.
-fn ends(set: &ReplicaSet) -> impl Iterator<Item = ReplicaChange> + use<> {
+fn removal_changes(set: &ReplicaSet) -> impl Iterator<Item = ReplicaChange> + use<> {
     let stays = set.rows.values().any(|row| row.status != ReplicaStatus::Leaving);
     let found = stays.then(|| ReplicaChange::Found { terms: set.terms, addresses: Vec::new(), problem: None });
     found.into_iter().chain((set.wanted > 0).then_some(ReplicaChange::Wanted { replicas: 0, waiting: 0 }))
 }
 
 /// A model whose replicas are watched.
-struct Model {
+struct ModelWatcher {
     app: Arc<App>,
     leader: Leader,
     pool: Arc<Pool>,
@@ -102,16 +103,16 @@ struct Model {
     unready: Mutex<BTreeSet<Arc<str>>>,
 }
 
-impl Model {
+impl ModelWatcher {
     async fn watch(self: Arc<Self>, reporter: &Reporter) {
-        let Some(base) = self.pool.first().base() else { return };
-        let mut finder = Finder::new(self.config.clone(), base.clone());
+        let Some(base) = self.pool.first_target().base() else { return };
+        let mut finder = ReplicaFinder::new(self.config.clone(), base.clone());
         // Run discovery first, so that a new leader knows which replicas are not ready before it checks any.
-        self.find(&mut finder, reporter).await;
+        self.discover(&mut finder, reporter).await;
         let find = async {
             loop {
                 sleep(Duration::from_millis(self.config.find_every_ms)).await;
-                self.find(&mut finder, reporter).await;
+                self.discover(&mut finder, reporter).await;
             }
         };
         let follow = async {
@@ -124,7 +125,7 @@ impl Model {
                 for (id, address) in rows {
                     checks.entry(id).or_insert_with(|| self.start_checks(id, address));
                 }
-                self.want(&mut peaks).await;
+                self.publish_desired_count(&mut peaks).await;
                 next_tick().await;
             }
         };
@@ -132,7 +133,7 @@ impl Model {
     }
 
     fn with_set<T>(&self, read: impl FnOnce(&ReplicaSet) -> T) -> Option<T> {
-        self.leader.with_state(|state| state.replicas_of(&self.pool.label).map(read))
+        self.leader.with_state(|state| state.replica_set(&self.pool.label).map(read))
     }
 
     fn with_row<T>(&self, id: ReplicaId, read: impl FnOnce(&ReplicaRow) -> T) -> Option<T> {
@@ -140,13 +141,13 @@ impl Model {
     }
 
     /// Proposes a change to the ledger. If the proposal fails, the next pass detects the same change again.
-    async fn tell(&self, change: ReplicaChange) {
+    async fn propose(&self, change: ReplicaChange) {
         if let Err(error) = self.leader.propose(vec![Op::Replicas { pool: self.pool.label.clone(), change }]).await {
             tracing::debug!(%error, "failed to share the list of replicas with the cluster");
         }
     }
 
-    async fn find(&self, finder: &mut Finder, reporter: &Reporter) {
+    async fn discover(&self, finder: &mut ReplicaFinder, reporter: &Reporter) {
         let found = finder.find().await;
         reporter.report(&found);
         let known = self.with_set(|set| {
@@ -173,57 +174,57 @@ impl Model {
             }
             None => tracing::info!(pool = %self.pool.label, replicas = addresses.len(), "discovered replicas"),
         }
-        self.tell(ReplicaChange::Found { terms, addresses: addresses.into_iter().collect(), problem }).await;
+        self.propose(ReplicaChange::Found { terms, addresses: addresses.into_iter().collect(), problem }).await;
     }
 
     /// Publishes the desired replica count, which is the peak demand within `keep_ms`. `peaks` contains the samples
     /// that can still become that peak.
-    async fn want(&self, peaks: &mut VecDeque<(Instant, u32)>) {
+    async fn publish_desired_count(&self, peaks: &mut VecDeque<(Instant, u32)>) {
         let stamp = self.leader.stamp();
-        let queues = self.leader.waiting();
+        let queues = self.leader.queue_depths();
         let known = self.leader.with_state(|state| {
             let id = state.pool(&self.pool.label, stamp)?.id;
-            let set = state.replicas_of(&self.pool.label)?;
+            let set = state.replica_set(&self.pool.label)?;
             let waiting = queues.iter().filter(|(pool, _)| *pool == id).flat_map(|(_, by_priority)| by_priority).sum();
-            Some((set.needed(waiting, stamp, state.windows().quarter), waiting, (set.wanted, set.waiting)))
+            Some((set.desired_replicas(waiting, stamp, state.windows().quarter), waiting, (set.wanted, set.waiting)))
         });
         let Some((needed, waiting, told)) = known else { return };
         peaks.retain(|(at, peak)| *peak > needed && at.elapsed() < Duration::from_millis(self.config.keep_ms));
         peaks.push_back((Instant::now(), needed));
         let replicas = peaks.front().map_or(needed, |(_, peak)| *peak);
         if (replicas, waiting) != told {
-            self.tell(ReplicaChange::Wanted { replicas, waiting }).await;
+            self.propose(ReplicaChange::Wanted { replicas, waiting }).await;
         }
     }
 
     fn start_checks(self: &Arc<Self>, id: ReplicaId, address: Arc<str>) -> AbortOnDropHandle<()> {
         let job = Job::new("replica-health").leader_only().reported_elsewhere();
         AbortOnDropHandle::new(self.app.jobs().supervise(job, self.clone(), move |model, reporter| {
-            Box::pin(model.clone().check(id, address.clone(), reporter))
+            Box::pin(model.clone().monitor_replica(id, address.clone(), reporter))
         }))
     }
 
     /// Monitors one replica for as long as it exists. Health checks run concurrently with metric polling, because a
     /// health check can take a second.
-    async fn check(self: Arc<Self>, id: ReplicaId, address: Arc<str>, reporter: &Reporter) {
-        let Some(base) = self.pool.first().base().and_then(|base| at(base, &address)) else { return };
-        let engine = Engine { client: &self.app.client, target: self.pool.first(), base };
-        let health = watch::Sender::new(None::<Result<Reading, Arc<str>>>);
+    async fn monitor_replica(self: Arc<Self>, id: ReplicaId, address: Arc<str>, reporter: &Reporter) {
+        let Some(base) = self.pool.first_target().base().and_then(|base| replica_url(base, &address)) else { return };
+        let engine = Engine { client: &self.app.client, target: self.pool.first_target(), base };
+        let health = watch::Sender::new(None::<Result<EngineMetrics, Arc<str>>>);
         let ask_health = async {
             let mut was_late = false;
             loop {
                 let size = health.borrow().clone().and_then(Result::ok);
-                let found = match (engine.health().await, size) {
+                let found = match (engine.check_health().await, size) {
                     (Ok(()), Some(size)) => Ok(size),
-                    (Ok(()), None) => engine.size().await,
+                    (Ok(()), None) => engine.fetch_capacity().await,
                     (Err(trouble), _) => Err(trouble),
                 };
                 reporter.report(&found);
                 // Tolerate a single timeout, because the engine may just be busy.
-                let is_late = matches!(found, Err(Trouble::Late));
+                let is_late = matches!(found, Err(EngineError::Late));
                 let is_excused = is_late && !was_late && size.is_some();
                 was_late = is_late;
-                let rest = if found.is_ok() { HEALTH_EVERY } else { UNWELL_EVERY };
+                let rest = if found.is_ok() { HEALTHY_CHECK_INTERVAL } else { UNHEALTHY_CHECK_INTERVAL };
                 if !is_excused {
                     health.send_replace(Some(found.map_err(|trouble| trouble.to_string().into())));
                 }
@@ -235,10 +236,11 @@ impl Model {
                 next_tick().await;
                 let Some(size) = health.borrow().clone() else { continue };
                 if tick == 0
-                    || self.with_row(id, |row| row.placed() > 0 || row.status != ReplicaStatus::Ready) == Some(true)
+                    || self.with_row(id, |row| row.placement_count() > 0 || row.status != ReplicaStatus::Ready)
+                        == Some(true)
                 {
                     let is_unready = self.unready.lock().contains(&address);
-                    self.read(
+                    self.poll_load(
                         id,
                         &engine,
                         if is_unready { Err("Kubernetes reports that the replica is not ready".into()) } else { size },
@@ -250,13 +252,13 @@ impl Model {
         tokio::select! { () = ask_health => {} () = read => {} }
     }
 
-    async fn read(&self, replica: ReplicaId, engine: &Engine<'_>, size: Result<Reading, Arc<str>>) {
+    async fn poll_load(&self, replica: ReplicaId, engine: &Engine<'_>, size: Result<EngineMetrics, Arc<str>>) {
         let Some((ended, status)) = self.with_row(replica, |row| (row.ended, row.status)) else { return };
         let began = self.leader.stamp();
         let found = match size {
-            Ok(size) => match engine.reading(size, &self.config).await {
+            Ok(size) => match engine.fetch_load(size, &self.config).await {
                 // The health check decides whether the engine is hung.
-                Err(Trouble::Late) => return,
+                Err(EngineError::Late) => return,
                 read => read.map_err(|trouble| trouble.to_string().into()),
             },
             Err(problem) => Err(problem),
@@ -264,8 +266,8 @@ impl Model {
         if let (ReplicaStatus::Ready, Err(problem)) = (status, &found) {
             tracing::warn!(pool = %self.pool.label, replica = replica.0, %problem, "a replica is unhealthy and will receive no requests until it recovers");
         }
-        if self.with_row(replica, |row| row.learns_from(&found)) == Some(true) {
-            self.tell(ReplicaChange::Checked(ReplicaCheck { replica, found, began, ended })).await;
+        if self.with_row(replica, |row| row.is_informative(&found)) == Some(true) {
+            self.propose(ReplicaChange::Checked(ReplicaCheck { replica, found, began, ended })).await;
         }
     }
 }

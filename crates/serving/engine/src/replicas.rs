@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// The number of polls for a replica's ledger entry, and the delay between them. A grant can arrive before the entry
 /// that describes its replica.
-const LOOKS: u32 = 200;
-const LOOK_AFTER: Duration = Duration::from_millis(5);
+const POLLS_MAX: u32 = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The replica to which an upstream request is sent.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    pub(crate) fn begin(&self, leader: Leader) {
+    pub(crate) fn set_leader(&self, leader: Leader) {
         // The leader handle is set only once, at startup.
         let _ = self.leader.set(leader);
     }
@@ -48,7 +48,7 @@ impl Replicas {
     }
 
     fn with_set<T>(&self, pool: &str, read: impl FnOnce(&ReplicaSet) -> T) -> Option<T> {
-        self.with_state(|state| state.replicas_of(pool).map(read))?
+        self.with_state(|state| state.replica_set(pool).map(read))?
     }
 
     /// Returns whether a pool has a ready replica that is not in `avoided`.
@@ -63,8 +63,9 @@ impl Replicas {
     }
 
     /// Returns the ready replicas of a pool.
-    pub fn ready(&self, pool: &str, base: &Url) -> Vec<Replica> {
-        let replica = |(id, row): (ReplicaId, &ReplicaRow)| Some(Replica { id, base: at(base, &row.address)? });
+    pub fn ready_replicas(&self, pool: &str, base: &Url) -> Vec<Replica> {
+        let replica =
+            |(id, row): (ReplicaId, &ReplicaRow)| Some(Replica { id, base: replica_url(base, &row.address)? });
         self.with_set(pool, |set| set.ready().filter_map(replica).collect()).unwrap_or_default()
     }
 
@@ -74,7 +75,7 @@ impl Replicas {
     }
 
     /// Returns the desired number of replicas for a pool.
-    pub fn wanted(&self, pool: &str) -> u32 {
+    pub fn desired_count(&self, pool: &str) -> u32 {
         self.with_set(pool, |set| set.wanted).unwrap_or(0)
     }
 
@@ -94,18 +95,18 @@ impl Replicas {
                 ready.get((getrandom::u32().unwrap_or(0) as usize).checked_rem(ready.len())?).copied()
             })??,
         };
-        for _ in 0..LOOKS {
+        for _ in 0..POLLS_MAX {
             if let Some(address) = self.with_set(pool, |set| Some(set.rows.get(&id)?.address.clone())).flatten() {
-                return Some(Replica { id, base: at(base, &address)? });
+                return Some(Replica { id, base: replica_url(base, &address)? });
             }
-            tokio::time::sleep(LOOK_AFTER).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         None
     }
 
     /// Marks a replica that refused a connection as unhealthy until it passes a check. Otherwise it would appear idle
     /// and attract every request.
-    pub fn note_unreachable(&self, pool: &Arc<str>, replica: ReplicaId) {
+    pub fn mark_unreachable(&self, pool: &Arc<str>, replica: ReplicaId) {
         let is_ready = self.with_set(pool, |set| set.ready().any(|(id, _)| id == replica));
         let Some(leader) = self.leader.get().filter(|_| is_ready == Some(true)).cloned() else { return };
         let check = ReplicaCheck {
@@ -121,7 +122,7 @@ impl Replicas {
 }
 
 /// Returns `base` with its host and port replaced by the `HOST:PORT` in `address`.
-pub(crate) fn at(base: &Url, address: &str) -> Option<Url> {
+pub(crate) fn replica_url(base: &Url, address: &str) -> Option<Url> {
     let (host, port) = address.rsplit_once(':')?;
     let mut url = base.clone();
     url.set_host(Some(host)).ok()?;

@@ -4,7 +4,7 @@
 use crate::admission::Admission;
 use crate::error::{Error, Subject};
 use crate::marketplace::Deal;
-use crate::rejection::Refusal;
+use crate::rejection::Rejection;
 use crate::screening::Findings;
 use crate::traces::RequestTrace;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use store::identity::{Caller, WrongTag};
+use store::identity::{Caller, InvalidTag};
 use store::usage::RequestId;
 use store::usage::decisions::Decision;
 
@@ -44,7 +44,7 @@ pub struct RequestContext {
     /// The request body, if it was read before the pipeline started.
     pub body: Option<Bytes>,
     /// The reporting tag that the client supplied. A rule rejects the request if the tag is invalid.
-    pub tag: Result<Option<Arc<str>>, WrongTag>,
+    pub tag: Result<Option<Arc<str>>, InvalidTag>,
     /// The requested model, once it is known to exist.
     pub model: Option<Arc<str>>,
     pub session_id: Option<[u8; 16]>,
@@ -138,22 +138,22 @@ impl RequestContext {
     }
 
     /// Returns the time since the request arrived, excluding time spent on the client and on upstreams.
-    pub fn here_us(&self) -> u64 {
+    pub fn gateway_time_us(&self) -> u64 {
         base::clock::boot_us().saturating_sub(self.arrival.at_us).saturating_sub(self.outside_us)
     }
 
-    /// Returns the gateway overhead, which is [`Self::here_us`] minus the wait for capacity.
+    /// Returns the gateway overhead, which is [`Self::gateway_time_us`] minus the wait for capacity.
     pub fn overhead_us(&self) -> u64 {
-        self.here_us().saturating_sub(u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX))
+        self.gateway_time_us().saturating_sub(u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX))
     }
 
     /// Collects the subject of `error` from memory, without I/O.
     pub fn subject(&self, admission: &Admission, error: &Error) -> Subject<'_> {
         let caller = self.caller.as_deref();
         let limits = match (error, caller) {
-            (Error::Refused(Refusal::Tenant { scope, .. }), Some(caller)) => {
-                let mut own = caller.tenants.iter().chain(caller.tenants_of_models());
-                admission.limits_in_effect(*scope, own.find(|limits| limits.scope == *scope))
+            (Error::Refused(Rejection::Tenant { scope, .. }), Some(caller)) => {
+                let mut own = caller.tenants.iter().chain(caller.model_tenants());
+                admission.active_limits(*scope, own.find(|limits| limits.scope == *scope))
             }
             _ => None,
         };

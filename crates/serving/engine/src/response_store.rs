@@ -7,14 +7,14 @@ mod cache;
 mod disk_space;
 mod tee_body;
 
-pub use cache::Cached;
-pub use tee_body::CopiedBody;
+pub use cache::CacheLookup;
+pub use tee_body::TeeBody;
 
 use crate::error::Error;
 use axum::body::Body;
 use base::atomic_file::{AtomicFile, Durability};
 use base::clock;
-use disk_space::{DiskSpace, Name, Owner};
+use disk_space::{DiskSpace, Owner, ResponseFileId};
 use gateway_config::encryption;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode, response};
@@ -23,7 +23,7 @@ use ledger::entry::{Op, Outcome};
 use ledger::model::NodeId;
 use ledger::state::IdempotencyClaim;
 use parking_lot::Mutex;
-use raft::{Leader, Unproposed};
+use raft::{Leader, ProposeError};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fmt;
@@ -37,24 +37,24 @@ use store::usage::RequestId;
 use tokio::sync::watch;
 
 const HOUR_US: u64 = 3_600_000_000;
-const LOOK_EVERY: Duration = Duration::from_secs(600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The placeholder status that marks an encrypted response.
-const SEALED: u16 = 0;
+const ENCRYPTED_STATUS: u16 = 0;
 
 /// The delay before a failed proposal is retried.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The time for which a request retries the claim on its idempotency key while there is no leader.
 ///
 /// It covers an election at the largest supported distance between nodes (150 ms), and never cancels a proposal.
-const DECIDED_WITHIN: Duration = Duration::from_secs(6);
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The maximum time that a response waits for its idempotency key to be released.
 ///
 /// One decision by the leader takes under 400 ms at the largest supported distance (150 ms), and a slower release
 /// continues in the background.
-const RELEASED_WITHIN: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An idempotency key and the hash of its request, in the form that the ledger compares.
 #[derive(Clone, Copy, Debug)]
@@ -67,17 +67,17 @@ pub struct KeyedRequest {
 
 /// A handle to the responses stored under idempotency keys. Clones share the same store.
 #[derive(Clone, Debug)]
-pub struct Answers(Option<Arc<AnswerStore>>);
+pub struct ResponseStoreHandle(Option<Arc<ResponseStore>>);
 
-impl Answers {
+impl ResponseStoreHandle {
     /// Creates a disabled store for use without a ledger. Every request is served regardless of its idempotency key.
-    pub fn off() -> Self {
+    pub fn disabled() -> Self {
         Self(None)
     }
 
     /// Starts a store that keeps responses in `folder` and serves them to other nodes.
     pub fn start(leader: Leader, node: NodeId, folder: PathBuf, config: &gateway_config::Idempotency) -> Self {
-        let store = Arc::new(AnswerStore {
+        let store = Arc::new(ResponseStore {
             leader,
             node,
             folder,
@@ -88,28 +88,28 @@ impl Answers {
             misses: AtomicUsize::new(0),
             is_full: AtomicBool::new(false),
         });
-        store.leader.group().keep(store.clone());
+        store.leader.group().set_response_source(store.clone());
         tokio::task::spawn_blocking({
             let store = store.clone();
             move || {
-                if let Err(error) = store.room.look(&store.folder) {
+                if let Err(error) = store.room.scan(&store.folder) {
                     tracing::warn!(%error, "failed to count some previously stored responses toward idempotency.max_total_mb");
                 }
             }
         });
-        let schedule = Schedule::every(LOOK_EVERY).first_after(Duration::ZERO);
+        let schedule = Schedule::every(SWEEP_INTERVAL).first_after(Duration::ZERO);
         let jobs = store.leader.group().jobs();
         jobs.schedule(Job::new("cache-cleanup"), schedule, store.clone(), |store| Box::pin(store.sweep()));
         Self(Some(store))
     }
 
-    pub fn store(&self) -> Option<&Arc<AnswerStore>> {
+    pub fn store(&self) -> Option<&Arc<ResponseStore>> {
         self.0.as_ref()
     }
 }
 
 /// This node's stored responses, with access to the responses on other nodes.
-pub struct AnswerStore {
+pub struct ResponseStore {
     leader: Leader,
     node: NodeId,
     folder: PathBuf,
@@ -124,7 +124,7 @@ pub struct AnswerStore {
     is_full: AtomicBool,
 }
 
-impl fmt::Debug for AnswerStore {
+impl fmt::Debug for ResponseStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AnswerStore").field("folder", &self.folder).finish_non_exhaustive()
     }
@@ -140,11 +140,11 @@ fn first_version() -> u8 {
 
 /// A stored response. The serialized form contains only the head.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct StoredAnswer {
+pub struct SavedResponse {
     #[serde(default = "first_version")]
     version: u8,
     /// The hex-encoded ID of the API key that owns the response. Earlier builds did not record it. This field must stay
-    /// near the start of the file, where `owner_in` looks for it.
+    /// near the start of the file, where `parse_owner` looks for it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     owner: String,
     status: u16,
@@ -155,17 +155,17 @@ pub struct StoredAnswer {
 }
 
 /// Reads the owner of a response from the first bytes of its file.
-pub(crate) fn owner_in(bytes: &[u8]) -> Option<Owner> {
-    const MARK: &[u8] = br#""owner":""#;
+pub(crate) fn parse_owner(bytes: &[u8]) -> Option<Owner> {
+    const OWNER_FIELD: &[u8] = br#""owner":""#;
     let head = bytes.get(4..)?.split(|byte| *byte == b'\n').next()?;
-    let text = head.get(memchr::memmem::find(head, MARK)? + MARK.len()..)?.get(..32)?;
+    let text = head.get(memchr::memmem::find(head, OWNER_FIELD)? + OWNER_FIELD.len()..)?.get(..32)?;
     let mut owner = Owner::default();
     hex::decode_to_slice(text, &mut owner).ok().map(|()| owner)
 }
 
-impl StoredAnswer {
+impl SavedResponse {
     /// Creates a stored response from the head of the response to `request`.
-    pub fn of(head: &response::Parts, request: RequestId) -> Self {
+    pub fn from_head(head: &response::Parts, request: RequestId) -> Self {
         let text =
             |(name, value): (&HeaderName, &HeaderValue)| Some((name.to_string(), value.to_str().ok()?.to_owned()));
         let headers = head.headers.iter().filter_map(text).collect();
@@ -219,67 +219,67 @@ impl StoredAnswer {
     }
 }
 
-impl AnswerStore {
+impl ResponseStore {
     /// Returns the current claim on an idempotency key, according to this node's copy of the ledger.
-    pub fn standing(&self, key: [u8; 16]) -> Option<IdempotencyClaim> {
+    pub fn current_claim(&self, key: [u8; 16]) -> Option<IdempotencyClaim> {
         let now = self.leader.stamp();
-        self.leader.with_state(|state| state.claim_of(&key, now))
+        self.leader.with_state(|state| state.active_claim(&key, now))
     }
 
     /// Tries to claim an idempotency key for a request. The ledger decides which request gets the key.
     pub async fn claim(self: &Arc<Self>, keyed: KeyedRequest, id: RequestId) -> Result<ClaimResult, Error> {
-        self.claim_for(keyed, id, self.hours.saturating_mul(HOUR_US)).await
+        self.claim_with_ttl(keyed, id, self.hours.saturating_mul(HOUR_US)).await
     }
 
-    async fn claim_for(
+    async fn claim_with_ttl(
         self: &Arc<Self>,
         keyed: KeyedRequest,
         id: RequestId,
         ttl_us: u64,
     ) -> Result<ClaimResult, Error> {
         // Register the request locally before other nodes can see its claim in the ledger.
-        let right = AnswerRight::begin(self, keyed, id);
+        let right = ResponseClaim::new(self, keyed, id);
         let KeyedRequest { key, asked, .. } = keyed;
         let op = Op::Claim { key, node: self.node, request: id.0, asked, ttl_us };
-        let deadline = clock::boot() + DECIDED_WITHIN;
+        let deadline = clock::boot() + CLAIM_TIMEOUT;
         let mut may_be_claimed = false;
         let decided = loop {
             let cause = match self.leader.propose(vec![op.clone()]).await.as_deref() {
                 Ok([Outcome::Done]) => return Ok(ClaimResult::AnswerRight(right)),
-                Ok([Outcome::Nothing]) => break Ok(self.standing(key).map_or(ClaimResult::Over, ClaimResult::By)),
+                Ok([Outcome::Nothing]) => break Ok(self.current_claim(key).map_or(ClaimResult::Over, ClaimResult::By)),
                 Ok(_) => {
                     tracing::error!("the cluster has reached its limit on active idempotency keys");
                     break Err(Error::KeysUndecided);
                 }
                 Err(cause) => cause.clone(),
             };
-            may_be_claimed |= cause == Unproposed::Indeterminate;
+            may_be_claimed |= cause == ProposeError::Indeterminate;
             // A leader will be elected soon, so retrying is worthwhile. If an earlier attempt did succeed, the ledger
             // recognizes the claim as this request's own.
-            if matches!(cause, Unproposed::Stopped(_)) || clock::boot() >= deadline {
+            if matches!(cause, ProposeError::Stopped(_)) || clock::boot() >= deadline {
                 break Err(Error::KeysUndecided);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         };
         if may_be_claimed {
             // This request might still get the key but will not use it, so release the key.
-            tokio::spawn(right.free());
+            tokio::spawn(right.propose_release());
         }
         decided
     }
 
     /// Fetches the response to a request on any node, waiting for the request to finish. Returns `None` if no response
     /// was stored.
-    pub async fn answer_of(&self, node: NodeId, request: [u8; 16]) -> Result<Option<StoredAnswer>, String> {
+    pub async fn fetch_response(&self, node: NodeId, request: [u8; 16]) -> Result<Option<SavedResponse>, String> {
         let bytes = match node == self.node {
-            true => raft::AnswerSource::fetch(self, request).await,
+            true => raft::ResponseSource::fetch(self, request).await,
             false => self.leader.group().fetch(node.0, request).await?,
         };
-        Ok(bytes.as_deref().and_then(StoredAnswer::decode))
+        Ok(bytes.as_deref().and_then(SavedResponse::decode))
     }
 
     /// Returns the path of a request's response file. A request ID starts with the wall clock time in milliseconds.
-    fn path(&self, request: Name) -> PathBuf {
+    fn path(&self, request: ResponseFileId) -> PathBuf {
         let millis = request[..6].iter().fold(0u64, |millis, byte| millis << 8 | u64::from(*byte));
         self.folder.join((millis * 1_000 / HOUR_US).to_string()).join(hex::encode(request))
     }
@@ -289,12 +289,12 @@ impl AnswerStore {
         let oldest = (clock::wall_us() / HOUR_US).saturating_sub(self.hours + 1);
         let folder = self.folder.clone();
         let removed = jobs::blocking::run(move || remove_before(&folder, oldest)).await;
-        self.room.forget_before(first_name(oldest));
+        self.room.remove_before(first_id_in_hour(oldest));
         Ok(removed?)
     }
 }
 
-impl raft::AnswerSource for AnswerStore {
+impl raft::ResponseSource for ResponseStore {
     fn fetch(&self, name: [u8; 16]) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send + '_>> {
         Box::pin(async move {
             let running = self.running.lock().get(&name).cloned();
@@ -303,7 +303,7 @@ impl raft::AnswerSource for AnswerStore {
                 let _ = running.changed().await;
             }
             let path = self.path(name);
-            let read = move || unsealed(std::fs::read(path).ok()?);
+            let read = move || decrypt(std::fs::read(path).ok()?);
             tokio::task::spawn_blocking(read).await.ok()?
         })
     }
@@ -311,32 +311,32 @@ impl raft::AnswerSource for AnswerStore {
 
 /// Encrypts an encoded response if this process has encryption enabled. The result is a plaintext head that identifies
 /// the owner, followed by the whole encrypted response.
-fn sealed(kept: &StoredAnswer, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-    if !encryption::is_on() {
+fn encrypt(kept: &SavedResponse, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+    if !encryption::is_enabled() {
         return Ok(bytes);
     }
-    let head = StoredAnswer {
+    let head = SavedResponse {
         version: kept.version,
         owner: kept.owner.clone(),
-        status: SEALED,
+        status: ENCRYPTED_STATUS,
         headers: Vec::new(),
         request: kept.request.clone(),
         body: Vec::new(),
     };
-    head.encode(&encryption::sealed(&kept.request, &bytes))
+    head.encode(&encryption::encrypt(&kept.request, &bytes))
 }
 
 /// Decrypts a response file if necessary, producing the form that other nodes receive.
-fn unsealed(bytes: Vec<u8>) -> Option<Vec<u8>> {
-    match StoredAnswer::decode(&bytes) {
-        Some(StoredAnswer { status: SEALED, request, body, .. }) => encryption::opened(&request, body).ok(),
+fn decrypt(bytes: Vec<u8>) -> Option<Vec<u8>> {
+    match SavedResponse::decode(&bytes) {
+        Some(SavedResponse { status: ENCRYPTED_STATUS, request, body, .. }) => encryption::decrypt(&request, body).ok(),
         _ => Some(bytes),
     }
 }
 
 /// Returns the smallest possible request ID in the given hour.
-fn first_name(hour: u64) -> Name {
-    let mut name = Name::default();
+fn first_id_in_hour(hour: u64) -> ResponseFileId {
+    let mut name = ResponseFileId::default();
     name[..6].copy_from_slice(&(hour * HOUR_US / 1_000).to_be_bytes()[2..]);
     name
 }
@@ -369,7 +369,7 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// The result of claiming an idempotency key.
 pub enum ClaimResult {
     /// This request got the key.
-    AnswerRight(AnswerRight),
+    AnswerRight(ResponseClaim),
     /// Another request holds the key.
     By(IdempotencyClaim),
     /// Another request held the key but has since released it.
@@ -378,8 +378,8 @@ pub enum ClaimResult {
 
 /// The exclusive right to produce the response for an idempotency key. When this value is dropped, waiting requests
 /// look for the stored response.
-pub struct AnswerRight {
-    store: Arc<AnswerStore>,
+pub struct ResponseClaim {
+    store: Arc<ResponseStore>,
     owner: Owner,
     key: [u8; 16],
     request: RequestId,
@@ -387,8 +387,8 @@ pub struct AnswerRight {
     _running: watch::Sender<()>,
 }
 
-impl AnswerRight {
-    fn begin(store: &Arc<AnswerStore>, KeyedRequest { owner, key, .. }: KeyedRequest, request: RequestId) -> Self {
+impl ResponseClaim {
+    fn new(store: &Arc<ResponseStore>, KeyedRequest { owner, key, .. }: KeyedRequest, request: RequestId) -> Self {
         let (sender, receiver) = watch::channel(());
         store.running.lock().insert(request.0, receiver);
         Self { store: store.clone(), owner, key, request, _running: sender }
@@ -407,12 +407,12 @@ impl AnswerRight {
     /// Stores the response, evicting the oldest responses if there is not enough space.
     ///
     /// A response that cannot be stored is logged, and the client still receives it.
-    pub async fn keep(self, kept: StoredAnswer, body: &[u8]) {
+    pub async fn save(self, kept: SavedResponse, body: &[u8]) {
         let path = self.store.path(self.request.0);
-        let kept = StoredAnswer { owner: hex::encode(self.owner), ..kept };
-        let written = match kept.encode(body).and_then(|bytes| sealed(&kept, bytes)) {
+        let kept = SavedResponse { owner: hex::encode(self.owner), ..kept };
+        let written = match kept.encode(body).and_then(|bytes| encrypt(&kept, bytes)) {
             Ok(bytes) => {
-                let Some(gone) = self.store.room.take(self.owner, self.request.0, bytes.len() as u64) else {
+                let Some(gone) = self.store.room.allocate(self.owner, self.request.0, bytes.len() as u64) else {
                     let request_id = self.request;
                     tracing::warn!(%request_id, "did not store the response for an idempotency key because idempotency.max_total_mb has \
                         been reached");
@@ -434,23 +434,23 @@ impl AnswerRight {
 
     /// Releases the idempotency key so that a retry runs the request again.
     pub async fn release(self) {
-        let freeing = tokio::spawn(self.free());
+        let freeing = tokio::spawn(self.propose_release());
         // After a timeout, the release continues in the background.
-        let _ = tokio::time::timeout(RELEASED_WITHIN, freeing).await;
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, freeing).await;
     }
 
-    async fn free(self) {
+    async fn propose_release(self) {
         loop {
             let op = Op::Release { key: self.key, request: self.request.0 };
             match self.store.leader.propose(vec![op]).await {
-                Ok(_) | Err(Unproposed::Stopped(_)) => return,
-                Err(_) => tokio::time::sleep(AGAIN).await,
+                Ok(_) | Err(ProposeError::Stopped(_)) => return,
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }
 }
 
-impl Drop for AnswerRight {
+impl Drop for ResponseClaim {
     fn drop(&mut self) {
         self.store.running.lock().remove(&self.request.0);
     }
@@ -460,10 +460,10 @@ impl Drop for AnswerRight {
 mod tests {
     use super::*;
 
-    fn kept() -> StoredAnswer {
+    fn kept() -> SavedResponse {
         let headers = vec![("content-type".to_owned(), "text/event-stream".to_owned())];
         let owner = hex::encode([7; 16]);
-        StoredAnswer { version: VERSION, owner, status: 200, headers, request: "req_1".to_owned(), body: Vec::new() }
+        SavedResponse { version: VERSION, owner, status: 200, headers, request: "req_1".to_owned(), body: Vec::new() }
     }
 
     #[test]
@@ -471,24 +471,24 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let named = |number: u8| hex::encode([number; 16]);
         let with_trap = kept().encode(br#"{"owner":"00000000000000000000000000000000"}"#).unwrap();
-        assert_eq!(owner_in(&with_trap), Some([7; 16]));
+        assert_eq!(parse_owner(&with_trap), Some([7; 16]));
         for number in 1..=4 {
             write(&dir.path().join("9").join(named(number)), &with_trap).unwrap();
         }
         let room = DiskSpace::new(10 * 4_096);
-        room.look(dir.path()).unwrap();
-        assert_eq!(room.take([7; 16], [5; 16], 1), Some(vec![]));
-        assert_eq!(room.take([7; 16], [6; 16], 1), Some(vec![[1; 16]]));
+        room.scan(dir.path()).unwrap();
+        assert_eq!(room.allocate([7; 16], [5; 16], 1), Some(vec![]));
+        assert_eq!(room.allocate([7; 16], [6; 16], 1), Some(vec![[1; 16]]));
     }
 
     #[test]
     fn responses_stored_by_earlier_builds_are_replayed() {
-        for stored in support::Stored::all().unwrap() {
+        for stored in support::StorageFixture::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
             let hour = std::fs::read_dir(dir.path().join("answers")).unwrap().next().unwrap().unwrap().path();
             let file = std::fs::read_dir(hour).unwrap().next().unwrap().unwrap().path();
-            let kept = StoredAnswer::decode(&std::fs::read(file).unwrap()).unwrap();
+            let kept = SavedResponse::decode(&std::fs::read(file).unwrap()).unwrap();
             let seen: serde_json::Value = serde_json::from_str(&stored.text("seen.json").unwrap()).unwrap();
             assert_eq!(serde_json::from_slice::<serde_json::Value>(&kept.body).unwrap(), seen["again"]["once"]);
             let response = kept.into_response();
@@ -501,13 +501,15 @@ mod tests {
 
     #[test]
     fn a_response_stored_by_a_newer_build_is_ignored() {
-        assert!(StoredAnswer::decode(&StoredAnswer { version: VERSION + 1, ..kept() }.encode(b"").unwrap()).is_none());
+        assert!(
+            SavedResponse::decode(&SavedResponse { version: VERSION + 1, ..kept() }.encode(b"").unwrap()).is_none()
+        );
     }
 
     #[tokio::test]
     async fn a_response_is_replayed_byte_for_byte() {
         let body = b"data: {}\n\ndata: \xff\n\n";
-        let response = StoredAnswer::decode(&kept().encode(body).unwrap()).unwrap().into_response();
+        let response = SavedResponse::decode(&kept().encode(body).unwrap()).unwrap().into_response();
         assert_eq!(
             (response.status().as_u16(), &response.headers()["content-type"]),
             (200, &"text/event-stream".parse().unwrap())
@@ -520,12 +522,12 @@ mod tests {
     fn an_incomplete_file_is_ignored() {
         let bytes = kept().encode(b"hello").unwrap();
         for length in 0..bytes.len() {
-            assert!(StoredAnswer::decode(&bytes[..length]).is_none(), "{length}");
+            assert!(SavedResponse::decode(&bytes[..length]).is_none(), "{length}");
         }
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
-            assert!(StoredAnswer::decode(&damaged).is_none(), "{at}");
+            assert!(SavedResponse::decode(&damaged).is_none(), "{at}");
         }
     }
 

@@ -23,29 +23,29 @@ pub mod typical_output;
 
 use crate::cloud::CloudIdentity;
 use crate::error::Error;
-pub use accounts::{Account, Accounts, Seals};
-use charged_tokens::CountedPrompts;
-pub use cloud_settings::AtCloud;
-pub(crate) use cloud_settings::{BETA, VERSION};
-use credential::{Credentials, Form};
+pub use accounts::{Account, ConversationAccounts, SignatureOrigin};
+use charged_tokens::ChargedTokenRatio;
+pub use cloud_settings::CloudSettings;
+pub(crate) use cloud_settings::{BETA_HEADER, VERSION_HEADER};
+use credential::{Credentials, KeyHeaderFormat};
 use dialects::Wire;
-use dialects::chat::Caching;
+use dialects::chat::PromptCaching;
 use dialects::cloud::Cloud;
-use dialects::endpoints::{Kind, Sent};
+use dialects::endpoints::{EndpointKind, RequestEncoding};
 use dialects::models::{self, Profile};
-use dialects::profile_overrides::Own;
+use dialects::profile_overrides::ProfileOverrides;
 pub(crate) use failures::FailureKind;
-pub use failures::{CallFailure, Cause, Faults, Unprocessed};
-pub use forbidden::RefusedCallers;
+pub use failures::{CallFailure, Cause, FailureStats, UnprocessedReason};
+pub use forbidden::ForbiddenCallers;
 use gateway_config::list_prices::Seller;
 use gateway_config::{Api, Dialect, HeaderPattern, Location, Tokenizer};
 use http::StatusCode;
-pub use outcome_counters::{CallEnd, Calls};
-pub use pacing::Pace;
-pub use pools::{BadPool, Configured, Pools};
+pub use outcome_counters::{CallEnd, OutcomeCounters};
+pub use pacing::Pacer;
+pub use pools::{BadPool, Pools, ServedConfig};
 use prompt_prefixes::PromptPrefixes;
 use reqwest::Url;
-pub use responsiveness::{PendingAnswer, Responsiveness, Trial};
+pub use responsiveness::{PendingResponse, Responsiveness, TrialPermit};
 use retry_budget::RetryBudget;
 use rotation::Rotation;
 use sha2::{Digest, Sha256};
@@ -58,7 +58,7 @@ use typical_output::TypicalOutput;
 
 /// The minimum number of output tokens that must fit in the context. With less room, the client must be told that the
 /// conversation is too long.
-const OUTPUT_LEAST: u64 = 1_024;
+const OUTPUT_TOKENS_MIN: u64 = 1_024;
 
 /// The upstream capacity behind a model.
 #[derive(Debug)]
@@ -77,14 +77,14 @@ pub struct Pool {
     pub tokenizer: Tokenizer,
     pub default_output: Option<u64>,
     pub typical_output: TypicalOutput,
-    pub counted_prompts: CountedPrompts,
+    pub counted_prompts: ChargedTokenRatio,
     cache: gateway_config::Cache,
     beginnings: PromptPrefixes,
     pub(crate) sticky_targets: StickyTargets,
     /// Whether the pool has a marketplace target.
     pub buys: bool,
     /// The account history shared by all pools. It is set only if a target of this pool has an account.
-    pub accounts: Option<Arc<Accounts>>,
+    pub accounts: Option<Arc<ConversationAccounts>>,
     /// The maximum number of input and output tokens combined.
     pub context_max: Option<u64>,
     /// The model that serves requests that are too long for this one, if any.
@@ -114,9 +114,9 @@ pub struct Target {
     pub(crate) account: Option<Account>,
     pub(crate) api: Api,
     /// The location at which the target is called.
-    pub place: Place,
+    pub place: TargetLocation,
     /// The cloud-specific settings, if the target is hosted at a cloud provider.
-    pub cloud: Option<Box<AtCloud>>,
+    pub cloud: Option<Box<CloudSettings>>,
     /// The geographic location at which the target runs inference.
     pub location: Location,
     /// The provider whose list prices can apply.
@@ -135,26 +135,26 @@ pub struct Target {
     /// The client headers that are forwarded in addition to the standard headers of the API format.
     pub(crate) client_headers: Vec<HeaderPattern>,
     /// The model's capabilities as configured by the operator.
-    own: Own,
+    own: ProfileOverrides,
     /// The cached profile of the first model that was requested.
     usual: OnceLock<(Wire, Box<str>, Profile)>,
     /// The rate limit state that the provider has reported.
-    pub pace: Pace,
+    pub pace: Pacer,
     /// The counts of upstream requests by outcome.
-    pub calls: Calls,
+    pub calls: OutcomeCounters,
     /// The counts of failed upstream requests by cause.
-    pub faults: Faults,
+    pub faults: FailureStats,
     /// The target's response times, and whether it is responding at all.
     pub responsiveness: Responsiveness,
     /// The callers that the target rejected with 403.
-    pub forbidden: RefusedCallers,
+    pub forbidden: ForbiddenCallers,
     /// The supplier, if the target was discovered through the marketplace.
     pub supplier: Option<Supplier>,
 }
 
 /// The location at which a target is called.
 #[derive(Debug)]
-pub enum Place {
+pub enum TargetLocation {
     /// The target runs in this process.
     Loopback,
     /// The target is any supplier that the marketplace finds.
@@ -177,16 +177,19 @@ pub struct ResolvedModel {
     pub pool: Arc<Pool>,
 }
 
-impl Place {
-    fn of(target: &gateway_config::Target, cloud: Option<&AtCloud>) -> Result<Self, String> {
+impl TargetLocation {
+    fn from_config(target: &gateway_config::Target, cloud: Option<&CloudSettings>) -> Result<Self, String> {
         match target.dialect {
             Dialect::Loopback => Ok(Self::Loopback),
             Dialect::Marketplace => Ok(Self::Marketplace),
             dialect => {
                 let base = Url::parse(&target.base_url).map_err(|cause| format!("base_url: {cause}"))?;
                 let is_azures = base.query().is_some_and(|query| query.contains("api-version="));
-                let form = cloud.map_or_else(|| Form::of(dialect, is_azures), |cloud| cloud.key_form(dialect));
-                let configured = credential::configured(&form, &target.api_key)?;
+                let form = cloud.map_or_else(
+                    || KeyHeaderFormat::for_dialect(dialect, is_azures),
+                    |cloud| cloud.key_header_format(dialect),
+                );
+                let configured = credential::resolve_key(&form, &target.api_key)?;
                 Ok(Self::Http { base, credentials: Box::new(Credentials::new(form, configured)) })
             }
         }
@@ -198,7 +201,7 @@ impl Pool {
         label: &str,
         pool: &gateway_config::Pool,
         (retry_percent, silence): (u32, Duration),
-        accounts: Arc<Accounts>,
+        accounts: Arc<ConversationAccounts>,
         known: impl Fn(&gateway_config::Target) -> Option<Arc<Target>>,
         identity: impl Fn(&gateway_config::Target) -> Option<Arc<CloudIdentity>>,
     ) -> Result<Self, String> {
@@ -206,7 +209,7 @@ impl Pool {
         let model = if pool.upstream_model.is_empty() { label } else { &pool.upstream_model };
         let is_openais =
             |target: &gateway_config::Target| matches!(target.dialect, Dialect::Openai | Dialect::Loopback);
-        let tokenizer = pool.tokenizer.of(model, targets.iter().all(is_openais));
+        let tokenizer = pool.tokenizer.resolve(model, targets.iter().all(is_openais));
         let weights: Vec<u32> = targets.iter().map(|target| target.weight).collect();
         let built = targets.iter().map(|target| {
             if let Some(known) = known(target) {
@@ -218,7 +221,7 @@ impl Pool {
         Ok(Self {
             label: label.into(),
             targets: built.collect::<Result<Vec<_>, String>>()?,
-            replicas: (pool.replicas.find != gateway_config::FindReplicas::Off)
+            replicas: (pool.replicas.find != gateway_config::ReplicaDiscovery::Off)
                 .then(|| Arc::new(pool.replicas.clone())),
             rotation: Rotation::new(&weights),
             weights,
@@ -231,7 +234,7 @@ impl Pool {
             buys: targets.iter().any(|target| target.dialect == Dialect::Marketplace),
             accounts: Some(accounts).filter(|_| targets.iter().any(|target| !target.account.is_empty())),
             typical_output: TypicalOutput::default(),
-            counted_prompts: CountedPrompts::default(),
+            counted_prompts: ChargedTokenRatio::default(),
             default_output: (pool.default_max_tokens > 0).then_some(pool.default_max_tokens),
             context_max: (pool.max_context_length > 0).then_some(pool.max_context_length),
             larger_model: (!pool.larger_model.is_empty()).then(|| pool.larger_model.as_str().into()),
@@ -262,9 +265,9 @@ impl Pool {
     }
 
     /// Returns the number of output tokens that fit after `prompt` input tokens, if that is enough for a response.
-    pub fn output_left(&self, prompt: u64) -> Option<u64> {
+    pub fn remaining_output(&self, prompt: u64) -> Option<u64> {
         let left = self.context_max?.saturating_sub(prompt);
-        (left >= OUTPUT_LEAST).then_some(left)
+        (left >= OUTPUT_TOKENS_MIN).then_some(left)
     }
 
     /// Returns the model's context window and its maximum output, in tokens, where known.
@@ -275,50 +278,50 @@ impl Pool {
 
     /// Returns the capability profile of the model `name` at the first target.
     pub fn profile(&self, name: &str) -> Profile {
-        let target = self.first();
+        let target = self.first_target();
         let wire = target.wire(Wire::Chat).unwrap_or(Wire::Chat);
-        target.profile(Wire::Chat, wire, &target.model_named(&name.into())).1
+        target.profile(Wire::Chat, wire, &target.upstream_model(&name.into())).1
     }
 
     /// Returns the policy that selects the prompts that Anthropic is asked to cache.
-    pub fn caching(&self) -> Caching<'_> {
+    pub fn caching_policy(&self) -> PromptCaching<'_> {
         match self.cache {
-            gateway_config::Cache::Auto => Caching::Auto(&self.beginnings),
-            gateway_config::Cache::Off => Caching::Off,
-            gateway_config::Cache::Always => Caching::Always,
+            gateway_config::Cache::Auto => PromptCaching::Auto(&self.beginnings),
+            gateway_config::Cache::Off => PromptCaching::Off,
+            gateway_config::Cache::Always => PromptCaching::Always,
         }
     }
 
     /// Returns the first target, which represents the pool wherever a single target is needed.
-    pub fn first(&self) -> &Target {
+    pub fn first_target(&self) -> &Target {
         self.targets.first().expect("a pool is built with at least one target")
     }
 
     /// Sets the load balancing weights. A target for which `set` returns `None` uses its configured weight.
     pub fn set_weights(&self, set: impl Fn(&str) -> Option<u32>) {
-        self.rotation.set(|target| set(&self.targets[target].name));
+        self.rotation.set_weights(|target| set(&self.targets[target].name));
     }
 
     /// Returns the next request's position in the rotation.
-    pub(crate) fn next_turn(&self) -> usize {
-        self.rotation.next()
+    pub(crate) fn next_position(&self) -> usize {
+        self.rotation.next_position()
     }
 
     /// Returns the index of a conversation's home target, which is the same on every node.
-    pub(crate) fn home(&self, begun: u64) -> Option<usize> {
+    pub(crate) fn home_target(&self, begun: u64) -> Option<usize> {
         let targets = self.targets.iter().zip(&self.weights).map(|(target, &weight)| (&*target.name, weight));
-        home_target::of(begun, targets)
+        home_target::choose(begun, targets)
     }
 
     /// Returns the target indexes in the order in which a request at position `turn` tries them.
     pub fn rotation(&self, turn: usize) -> impl Iterator<Item = usize> + '_ {
-        self.rotation.from(turn)
+        self.rotation.order_from(turn)
     }
 }
 
 impl Target {
     /// Returns the upstream name of the model that a client requested.
-    pub fn model_named(&self, asked: &Arc<str>) -> Arc<str> {
+    pub fn upstream_model(&self, asked: &Arc<str>) -> Arc<str> {
         let Some(model) = &self.model else { return asked.clone() };
         let (Some((head, tail)), Some((before, behind))) = (&self.around, model.split_once('*')) else {
             return model.clone();
@@ -330,7 +333,7 @@ impl Target {
     /// Returns whether the provider keeps requests for `model` in one region, which can cost more.
     pub fn is_regional(&self, model: &Arc<str>) -> bool {
         self.seller.as_ref().is_some_and(|seller| seller.is_regional)
-            || self.location.is_regional(&self.model_named(model))
+            || self.location.is_regional(&self.upstream_model(model))
     }
 
     /// Returns the format in which the target accepts a request that arrived as `wire`, or `None` if it does not
@@ -338,32 +341,32 @@ impl Target {
     pub fn wire(&self, wire: Wire) -> Option<Wire> {
         match (self.dialect, self.api) {
             (Dialect::Loopback, _) if wire.is_embedding() => None,
-            _ if self.cloud.as_ref().is_some_and(|cloud| !cloud.api.takes(wire)) => None,
+            _ if self.cloud.as_ref().is_some_and(|cloud| !cloud.api.accepts(wire)) => None,
             (Dialect::Openai, Api::Responses) if !wire.is_embedding() => Some(Wire::Responses),
             (Dialect::Openai, Api::Both) if wire == Wire::Responses => Some(Wire::Responses),
-            (dialect, _) => dialect.family().vendor().takes(wire),
+            (dialect, _) => dialect.family().vendor().upstream_wire(wire),
         }
     }
 
     /// Returns the path for an endpoint type and model, relative to the base URL. Returns `None` if the target has no
     /// such endpoint.
-    pub fn path_of(&self, kind: &Kind, model: &str) -> Option<String> {
-        let Place::Http { base, .. } = &self.place else { return None };
+    pub fn endpoint_path(&self, kind: &EndpointKind, model: &str) -> Option<String> {
+        let TargetLocation::Http { base, .. } = &self.place else { return None };
         if self.dialect != Dialect::Openai || self.cloud.as_ref().is_some_and(|cloud| cloud.api != Cloud::Azure) {
             return None;
         }
         let up = if kind.is_beside_version && base.path().trim_end_matches('/').ends_with("/v1") { "/.." } else { "" };
         Some(match kind.sent {
-            Sent::Socket => {
+            RequestEncoding::Socket => {
                 let model = percent_encoding::utf8_percent_encode(model, percent_encoding::NON_ALPHANUMERIC);
                 format!("{}?model={model}", kind.path)
             }
-            Sent::Json | Sent::Form => format!("{up}{}", kind.path),
+            RequestEncoding::Json | RequestEncoding::Form => format!("{up}{}", kind.path),
         })
     }
 
     /// Returns a placeholder target that represents the response cache.
-    pub(crate) fn of_cache() -> Self {
+    pub(crate) fn for_cache() -> Self {
         let target = gateway_config::Target {
             name: "answer-cache".to_owned(),
             dialect: Dialect::Loopback,
@@ -376,29 +379,29 @@ impl Target {
     ///
     /// The format can differ from `to`, because OpenAI serves some models better through its Responses API.
     pub fn profile(&self, came_in: Wire, to: Wire, model: &str) -> (Wire, Profile) {
-        let profile = self.profile_as(to, model);
-        if to == Wire::Chat && came_in != Wire::Chat && self.is_at_openai && profile.wants_responses() {
-            return (Wire::Responses, self.profile_as(Wire::Responses, model));
+        let profile = self.profile_for_wire(to, model);
+        if to == Wire::Chat && came_in != Wire::Chat && self.is_at_openai && profile.prefers_responses_api() {
+            return (Wire::Responses, self.profile_for_wire(Wire::Responses, model));
         }
         (to, profile)
     }
 
     /// Returns a model's profile for the format `wire`. Most targets serve one model in one format, so the first lookup
     /// is cached.
-    fn profile_as(&self, wire: Wire, model: &str) -> Profile {
-        if let Some(profile) = self.own.of(wire) {
+    fn profile_for_wire(&self, wire: Wire, model: &str) -> Profile {
+        if let Some(profile) = self.own.get(wire) {
             return profile;
         }
-        let of = || Profile::of(wire, self.host.as_deref(), model);
+        let of = || Profile::lookup(wire, self.host.as_deref(), model);
         let (usual_wire, usual_model, profile) = self.usual.get_or_init(|| (wire, model.into(), of()));
         if *usual_wire == wire && **usual_model == *model { *profile } else { of() }
     }
 
     /// Returns whether the status of a response to `caller` means that the provider rejects the gateway's own API key.
-    pub fn refuses_key(&self, status: StatusCode, caller: [u8; 16]) -> bool {
+    pub fn is_key_rejection(&self, status: StatusCode, caller: [u8; 16]) -> bool {
         match status {
             StatusCode::UNAUTHORIZED => true,
-            StatusCode::FORBIDDEN => self.forbidden.note(caller, Instant::now()),
+            StatusCode::FORBIDDEN => self.forbidden.record(caller, Instant::now()),
             _ => false,
         }
     }
@@ -414,24 +417,24 @@ impl Target {
         is_only: bool,
         identity: Option<Arc<CloudIdentity>>,
     ) -> Result<Self, String> {
-        let cloud = AtCloud::of(target, identity);
-        let place = Place::of(target, cloud.as_deref())?;
-        let host = if let Place::Http { base, .. } = &place { base.host_str() } else { None };
+        let cloud = CloudSettings::from_config(target, identity);
+        let place = TargetLocation::from_config(target, cloud.as_deref())?;
+        let host = if let TargetLocation::Http { base, .. } = &place { base.host_str() } else { None };
         // Many clients address OpenAI's models as `openai/*`, but OpenAI does not accept the prefix.
         let of_vendor = target.dialect.vendor().filter(|vendor| host == Some(vendor.host.0));
         let without_vendor = of_vendor.and_then(|vendor| label.strip_prefix(vendor.name)?.strip_prefix('/'));
         let model = Some(target.upstream_model.as_str()).filter(|model| !model.is_empty()).or(without_vendor);
         let model: Option<Arc<str>> = model.map(Into::into);
         let around = label.split_once('*').map(|(head, tail)| (head.into(), tail.into()));
-        let cached_percent = target.cached_input_percent.of(target.dialect, host);
+        let cached_percent = target.cached_input_percent.percent_for(target.dialect, host);
         let (has_openai, is_at_openai) = match &cloud {
-            Some(cloud) => cloud.has_openai(model.as_deref().unwrap_or(label)),
-            None => (false, host.is_some_and(models::is_openais)),
+            Some(cloud) => cloud.openai_support(model.as_deref().unwrap_or(label)),
+            None => (false, host.is_some_and(models::is_openai_host)),
         };
-        let host = if has_openai { Some(models::OPENAI) } else { host };
-        let own = Own::new(&target.takes, host, model.as_deref().unwrap_or(label));
+        let host = if has_openai { Some(models::OPENAI_HOST) } else { host };
+        let own = ProfileOverrides::new(&target.takes, host, model.as_deref().unwrap_or(label));
         let own = own.map_err(|problem| format!("takes: {problem}"))?;
-        let is_openais = is_at_openai || own.of(Wire::Chat).is_some_and(Profile::is_openais);
+        let is_openais = is_at_openai || own.get(Wire::Chat).is_some_and(Profile::is_openai);
         let output_field = match target.max_tokens_field {
             // OpenAI accepts the newer field name for every model and requires it for some.
             gateway_config::MaxTokensField::MaxTokens if !is_openais => "max_tokens",
@@ -460,11 +463,11 @@ impl Target {
             output_field,
             is_at_openai,
             client_headers: target.client_headers.clone(),
-            pace: Pace::default(),
-            calls: Calls::default(),
-            faults: Faults::default(),
+            pace: Pacer::default(),
+            calls: OutcomeCounters::default(),
+            faults: FailureStats::default(),
             responsiveness: Responsiveness::default(),
-            forbidden: RefusedCallers::default(),
+            forbidden: ForbiddenCallers::default(),
             supplier: None,
         })
     }
@@ -474,7 +477,7 @@ impl Target {
     /// # Errors
     ///
     /// Returns an error if the supplier's endpoint is not a valid URL.
-    pub(crate) fn of_supplier(name: &str, supplier: Supplier, region: String) -> Result<Self, String> {
+    pub(crate) fn for_supplier(name: &str, supplier: Supplier, region: String) -> Result<Self, String> {
         let target = gateway_config::Target {
             region,
             name: name.to_owned(),
@@ -490,19 +493,19 @@ impl Target {
 
     /// Returns the base URL of an HTTP target.
     pub fn base(&self) -> Option<&Url> {
-        if let Place::Http { base, .. } = &self.place { Some(base) } else { None }
+        if let TargetLocation::Http { base, .. } = &self.place { Some(base) } else { None }
     }
 
     /// Adds the target's API key to `headers`, if it has a key.
-    pub(crate) fn put_key(&self, headers: &mut http::HeaderMap) {
-        if let Place::Http { credentials, .. } = &self.place {
-            credentials.in_force().credential.into_iter().for_each(|credential| credential.put(headers));
+    pub(crate) fn add_key_header(&self, headers: &mut http::HeaderMap) {
+        if let TargetLocation::Http { credentials, .. } = &self.place {
+            credentials.active().credential.into_iter().for_each(|credential| credential.add_header(headers));
         }
     }
 
     /// Returns whether a marketplace supplier must be found before the target can be called.
-    pub fn is_of_marketplace(&self) -> bool {
-        matches!(self.place, Place::Marketplace)
+    pub fn is_marketplace(&self) -> bool {
+        matches!(self.place, TargetLocation::Marketplace)
     }
 }
 
@@ -519,7 +522,7 @@ mod tests {
         };
         let target = Target::new("m", &target, true, None).unwrap();
         assert!(!format!("{target:?}").contains("hunter2"));
-        let Place::Http { base, .. } = target.place else { panic!("not http") };
+        let TargetLocation::Http { base, .. } = target.place else { panic!("not http") };
         assert_eq!(base.as_str(), "http://127.0.0.1:1/v1/");
     }
 }

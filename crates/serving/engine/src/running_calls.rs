@@ -4,14 +4,14 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-type Place = (Arc<str>, [u8; 16]);
+type PoolAndKey = (Arc<str>, [u8; 16]);
 
 /// The number of in-flight requests for each pool and API key. Clones share the same counts.
 #[derive(Clone, Debug, Default)]
-pub struct RunningCalls(Arc<Mutex<BTreeMap<Place, u64>>>);
+pub struct RunningCalls(Arc<Mutex<BTreeMap<PoolAndKey, u64>>>);
 
 impl RunningCalls {
-    pub fn begin(&self, pool: &Arc<str>, key: [u8; 16]) {
+    pub fn start(&self, pool: &Arc<str>, key: [u8; 16]) {
         let mut calls = self.0.lock();
         *calls.entry((pool.clone(), key)).or_default() += 1;
     }
@@ -46,7 +46,7 @@ mod tests {
         let calls = RunningCalls::default();
         let pool = Arc::from("m");
         for key in [1, 2, 2] {
-            calls.begin(&pool, [key; 16]);
+            calls.start(&pool, [key; 16]);
         }
         assert_eq!(calls.busiest(), [(pool.clone(), [2; 16], 2), (pool.clone(), [1; 16], 1)]);
         calls.end(&pool, [1; 16]);

@@ -1,22 +1,22 @@
 //! The final check before a request is sent upstream: its admission must still be valid (ledger rule g), and its target
 //! must still be callable.
 
-use crate::admission::Admitted;
+use crate::admission::AdmissionPermit;
 use crate::circuits::{CircuitStatus, Circuits, Probe};
-use crate::routing::{Cause, Target, Unprocessed};
+use crate::routing::{Cause, Target, UnprocessedReason};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 
 /// The final check that a request must pass before it is sent.
 #[derive(Clone, Debug)]
-pub struct Gate(Arc<Mutex<Hold>>);
+pub struct SendGate(Arc<Mutex<GateState>>);
 
 /// The state that a request needs to pass the gate. It is kept until the upstream request has finished.
 #[derive(Debug)]
-pub struct Hold {
+pub struct GateState {
     /// The request's admission, or `None` after the upstream request has finished.
-    pub admitted: Option<Admitted>,
-    pub passed: Passed,
+    pub admitted: Option<AdmissionPermit>,
+    pub passed: GateStatus,
     /// Permission to call a target whose circuit is open.
     pub probe: Option<Probe>,
     pub circuits: Circuits,
@@ -27,7 +27,7 @@ pub struct Hold {
 
 /// The result of a request's check at the gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Passed {
+pub enum GateStatus {
     /// The request has not reached the gate yet.
     NotYet,
     /// The request has been sent.
@@ -37,24 +37,24 @@ pub enum Passed {
     /// The target's circuit opened after the request was admitted.
     Barred,
     /// The request was sent, but the upstream provably did not process it.
-    Unprocessed(Unprocessed),
+    Unprocessed(UnprocessedReason),
 }
 
-impl Hold {
+impl GateState {
     fn may_call(&self) -> bool {
         match &self.probe {
-            Some(probe) => probe.may_go(),
+            Some(probe) => probe.may_send(),
             None => self.circuits.status(&self.target.name) == CircuitStatus::Closed,
         }
     }
 }
 
-impl Gate {
+impl SendGate {
     /// Creates a gate that the request has not reached yet.
-    pub fn new(admitted: Admitted, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
-        let hold = Hold {
+    pub fn new(admitted: AdmissionPermit, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
+        let hold = GateState {
             admitted: Some(admitted),
-            passed: Passed::NotYet,
+            passed: GateStatus::NotYet,
             probe,
             circuits,
             target,
@@ -65,29 +65,29 @@ impl Gate {
 
     /// Returns whether the request may be sent, and records the result. Call this immediately before writing the
     /// request head.
-    pub fn pass(&self) -> bool {
+    pub fn try_pass(&self) -> bool {
         let mut hold = self.lock();
         hold.passed = match hold.may_call() {
-            false => Passed::Barred,
-            true if hold.admitted.as_mut().is_some_and(Admitted::may_send) => Passed::Yes,
-            true => Passed::TooLate,
+            false => GateStatus::Barred,
+            true if hold.admitted.as_mut().is_some_and(AdmissionPermit::may_send) => GateStatus::Yes,
+            true => GateStatus::TooLate,
         };
-        hold.passed == Passed::Yes
+        hold.passed == GateStatus::Yes
     }
 
     /// Checks in advance whether the request can no longer pass. If so, the request is recorded as stopped at the gate.
     pub(crate) fn has_closed(&self) -> bool {
         let hold = self.lock();
-        let is_open = hold.may_call() && hold.admitted.as_ref().is_some_and(Admitted::is_all_in_time);
+        let is_open = hold.may_call() && hold.admitted.as_ref().is_some_and(AdmissionPermit::is_fully_valid);
         drop(hold);
-        !is_open && !self.pass()
+        !is_open && !self.try_pass()
     }
 
     /// Records that the upstream did not process the request. It is not charged, and gets no usage record.
-    pub(crate) fn note_unprocessed(&self, why: Unprocessed) {
+    pub(crate) fn mark_unprocessed(&self, why: UnprocessedReason) {
         let mut hold = self.lock();
-        hold.admitted.iter_mut().for_each(Admitted::note_unprocessed);
-        hold.passed = Passed::Unprocessed(why);
+        hold.admitted.iter_mut().for_each(AdmissionPermit::mark_unprocessed);
+        hold.passed = GateStatus::Unprocessed(why);
     }
 
     /// Gives up on a request that the upstream keeps rejecting without processing it. This counts as a connection
@@ -95,29 +95,33 @@ impl Gate {
     pub fn give_up_resending(&self) {
         let mut hold = self.lock();
         let message = match hold.passed {
-            Passed::Unprocessed(Unprocessed::ConnectionClosing) => "the server keeps closing connections (GOAWAY)",
-            Passed::Unprocessed(Unprocessed::StreamRefused) => "the server keeps rejecting streams (REFUSED_STREAM)",
+            GateStatus::Unprocessed(UnprocessedReason::ConnectionClosing) => {
+                "the server keeps closing connections (GOAWAY)"
+            }
+            GateStatus::Unprocessed(UnprocessedReason::StreamRefused) => {
+                "the server keeps rejecting streams (REFUSED_STREAM)"
+            }
             _ => return,
         };
-        hold.target.faults.note(Cause::Connection, message.to_owned());
-        hold.passed = Passed::NotYet;
+        hold.target.faults.record_failure(Cause::Connection, message.to_owned());
+        hold.passed = GateStatus::NotYet;
     }
 
     /// Keeps the request's failure from counting toward the circuit breaker, because one broken connection counts once.
-    pub(crate) fn note_duplicate_failure(&self) {
+    pub(crate) fn mark_duplicate_failure(&self) {
         self.lock().is_duplicate_failure = true;
     }
 
     /// Passes a request that already has a response, from a provider's batch service or from opening a WebSocket.
     ///
     /// The checks are skipped because the request's usage must be recorded in any case.
-    pub fn pass_answered(&self) {
+    pub fn pass_responded(&self) {
         let mut hold = self.lock();
-        hold.admitted.iter_mut().for_each(Admitted::note_answered);
-        hold.passed = Passed::Yes;
+        hold.admitted.iter_mut().for_each(AdmissionPermit::mark_responded);
+        hold.passed = GateStatus::Yes;
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Hold> {
+    pub fn lock(&self) -> MutexGuard<'_, GateState> {
         self.0.lock()
     }
 }

@@ -24,10 +24,10 @@ pub(crate) fn retry_after(headers: &HeaderMap, wall_us: u64) -> Option<Duration>
 }
 
 fn http_date(text: &str) -> Option<u64> {
-    us_of(jiff::fmt::rfc2822::parse(text).ok()?.timestamp())
+    unix_micros(jiff::fmt::rfc2822::parse(text).ok()?.timestamp())
 }
 
-pub(crate) fn us_of(at: jiff::Timestamp) -> Option<u64> {
+pub(crate) fn unix_micros(at: jiff::Timestamp) -> Option<u64> {
     u64::try_from(at.as_microsecond()).ok()
 }
 

@@ -6,7 +6,7 @@ use http::HeaderMap;
 use ledger::state::SessionView;
 use serde::Deserialize;
 use std::sync::Arc;
-use store::batches::Terms;
+use store::batches::BatchParams;
 use time::OffsetDateTime;
 
 /// The maximum length of a session name, in bytes.
@@ -14,21 +14,21 @@ const NAME_MAX: usize = 256;
 
 /// The headers in which agents identify their run: Claude Code's header, Codex's current and former headers, and the
 /// headers of LiteLLM clients.
-const OF_AGENTS: [&str; 5] =
+const AGENT_SESSION_HEADERS: [&str; 5] =
     ["x-claude-code-session-id", "session-id", "session_id", "x-litellm-session-id", "x-litellm-trace-id"];
 
-const SECONDS_OF_DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Returns the display name of a session. A shared daily session is named after its date.
-pub fn shown_name(session: &SessionView) -> String {
+pub fn display_name(session: &SessionView) -> String {
     let Some(day) = session.shared_on else { return session.name.to_string() };
-    let at = i64::try_from(day).ok().and_then(|day| OffsetDateTime::from_unix_timestamp(day * SECONDS_OF_DAY).ok());
+    let at = i64::try_from(day).ok().and_then(|day| OffsetDateTime::from_unix_timestamp(day * SECONDS_PER_DAY).ok());
     format!("shared-{}", at.map(|at| at.date().to_string()).unwrap_or_default())
 }
 
 /// The session settings that a request specifies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NamedSession {
+pub struct RequestedSession {
     /// The session name. Requests without a name use the shared daily session.
     pub(crate) name: Option<Arc<str>>,
     /// The name of the parent session.
@@ -39,24 +39,29 @@ pub struct NamedSession {
     pub(crate) tokens: Option<u64>,
 }
 
-impl NamedSession {
+impl RequestedSession {
     /// Reads the terms of a batch from the request that creates it: the parent session, and the batch's budget and
     /// token limit. All other terms are left at their defaults.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`Self::read`].
-    pub fn of_batch(headers: &HeaderMap) -> Result<Terms, Error> {
-        const LIMITS: [&str; 2] = ["x-tokligence-session-budget-usd", "x-tokligence-session-tokens"];
+    pub fn read_batch_terms(headers: &HeaderMap) -> Result<BatchParams, Error> {
+        const LIMIT_HEADERS: [&str; 2] = ["x-tokligence-session-budget-usd", "x-tokligence-session-tokens"];
         let mut of_parent = headers.clone();
         let mut own = HeaderMap::new();
         own.insert("x-tokligence-session", http::HeaderValue::from_static("batch"));
-        for name in LIMITS {
+        for name in LIMIT_HEADERS {
             own.extend(of_parent.remove(name).map(|value| (http::HeaderName::from_static(name), value)));
         }
         let own = Self::read(&own, || None)?;
         let parent_session = Self::read(&of_parent, || None)?.name.map(|name| name.to_string());
-        Ok(Terms { parent_session, budget_nano_usd: own.cost_nano_usd, tokens: own.tokens, ..Terms::default() })
+        Ok(BatchParams {
+            parent_session,
+            budget_nano_usd: own.cost_nano_usd,
+            tokens: own.tokens,
+            ..BatchParams::default()
+        })
     }
 
     /// Reads the session from the headers, falling back to the user ID in the body.
@@ -65,22 +70,22 @@ impl NamedSession {
     ///
     /// Returns [`Error::Invalid`] with the name of the invalid header.
     pub fn read(headers: &HeaderMap, user: impl FnOnce() -> Option<String>) -> Result<Self, Error> {
-        let own = text(headers, "x-tokligence-session")?;
-        let parent = text(headers, "x-tokligence-session-parent")?;
-        let of_agent = || OF_AGENTS.iter().find_map(|name| text(headers, name).ok().flatten());
+        let own = header_text(headers, "x-tokligence-session")?;
+        let parent = header_text(headers, "x-tokligence-session-parent")?;
+        let of_agent = || AGENT_SESSION_HEADERS.iter().find_map(|name| header_text(headers, name).ok().flatten());
         // Such a name cannot be used in a URL path, so the session could never be stopped.
         let is_dots = |name: &Arc<str>| name.chars().all(|c| c == '.');
         if own.iter().chain(&parent).any(is_dots) {
             return Err(Error::invalid("X-Tokligence-Session", "A session name cannot consist only of dots."));
         }
-        let name = own.or_else(|| of_agent().or_else(|| of_user(&user()?)));
+        let name = own.or_else(|| of_agent().or_else(|| session_from_user_id(&user()?)));
         if parent.is_some() && (name.is_none() || name == parent) {
             return Err(Error::invalid(
                 "X-Tokligence-Session-Parent",
                 "The X-Tokligence-Session-Parent header requires an X-Tokligence-Session header with a different name.",
             ));
         }
-        let budget = text(headers, "x-tokligence-session-budget-usd")?;
+        let budget = header_text(headers, "x-tokligence-session-budget-usd")?;
         let budget = budget.map(|usd| {
             store::identity::nano_usd(&usd).ok_or_else(|| {
                 Error::invalid(
@@ -89,7 +94,7 @@ impl NamedSession {
                 )
             })
         });
-        let tokens = text(headers, "x-tokligence-session-tokens")?;
+        let tokens = header_text(headers, "x-tokligence-session-tokens")?;
         let tokens = tokens.map(|tokens| {
             let tokens = tokens.parse().ok().filter(|tokens| *tokens > 0);
             tokens.ok_or_else(|| {
@@ -112,7 +117,7 @@ impl NamedSession {
     }
 }
 
-fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<Arc<str>>, Error> {
+fn header_text(headers: &HeaderMap, name: &'static str) -> Result<Option<Arc<str>>, Error> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     let text = std::str::from_utf8(value.as_bytes()).map(str::trim).ok();
     let text = text.filter(|text| text.len() <= NAME_MAX && !text.chars().any(char::is_control));
@@ -122,7 +127,7 @@ fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<Arc<str>>, Err
 
 /// Extracts the session ID from Claude Code's `metadata.user_id`. The value is JSON with a `session_id`, or
 /// `user_.._session_ID` in older versions.
-fn of_user(user: &str) -> Option<Arc<str>> {
+fn session_from_user_id(user: &str) -> Option<Arc<str>> {
     #[derive(Deserialize)]
     struct User {
         session_id: String,
@@ -137,11 +142,11 @@ mod tests {
     use super::*;
     use http::{HeaderName, HeaderValue};
 
-    fn read(headers: &[(&'static str, &str)], user: Option<&str>) -> Result<NamedSession, Error> {
+    fn read(headers: &[(&'static str, &str)], user: Option<&str>) -> Result<RequestedSession, Error> {
         let headers = headers
             .iter()
             .map(|&(name, value)| (HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).unwrap()));
-        NamedSession::read(&headers.collect(), || user.map(str::to_owned))
+        RequestedSession::read(&headers.collect(), || user.map(str::to_owned))
     }
 
     #[test]

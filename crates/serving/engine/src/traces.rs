@@ -11,13 +11,13 @@ mod content;
 mod current;
 mod otlp;
 
-pub use current::Traced;
+pub use current::TracedFuture;
 pub use current::current;
 
 use axum::body::Body;
 use base::clock::boot_us;
 use bytes::Bytes;
-use content::{Content, CopiedBody, Room};
+use content::{CapturingBody, Content, ContentBudget};
 use dialects::Wire;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use parking_lot::Mutex;
@@ -29,11 +29,11 @@ use tokio::sync::{mpsc, oneshot};
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The maximum number of spans that are queued for the collector. Further spans are dropped.
-const WAITING_MAX: usize = 8_192;
+const QUEUED_SPANS_MAX: usize = 8_192;
 
 /// The value of a span attribute.
 #[derive(Clone, Debug)]
-pub enum Said {
+pub enum AttributeValue {
     Text(Arc<str>),
     Word(&'static str),
     Request(RequestId),
@@ -42,10 +42,10 @@ pub enum Said {
     Content(Arc<Content>),
 }
 
-pub(crate) type Attribute = (&'static str, Said);
+pub(crate) type Attribute = (&'static str, AttributeValue);
 
 /// The name of a span: an operation and an optional subject.
-pub(crate) type Name = (&'static str, Option<Arc<str>>);
+pub(crate) type SpanName = (&'static str, Option<Arc<str>>);
 
 /// The kind of a span, with the numeric values that OTLP defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(crate) struct Span {
     trace: [u8; 16],
     id: u64,
     parent: Option<u64>,
-    name: Name,
+    name: SpanName,
     kind: SpanKind,
     /// The start time. Like the end time, it is in microseconds on the boot clock.
     began_us: u64,
@@ -73,7 +73,7 @@ pub(crate) struct Span {
 impl Span {
     /// Returns the size of the prompt and response content in this span, in bytes.
     fn content_bytes(&self) -> usize {
-        let of = |(_, said): &Attribute| if let Said::Content(content) = said { content.len() } else { 0 };
+        let of = |(_, said): &Attribute| if let AttributeValue::Content(content) = said { content.len() } else { 0 };
         self.attributes.iter().map(of).sum()
     }
 }
@@ -92,7 +92,7 @@ struct Exporter {
     messages: mpsc::Sender<Message>,
     sample_percent: u64,
     /// The memory budget for content, or `None` if content capture is disabled.
-    content: Option<Room>,
+    content: Option<ContentBudget>,
     /// The state of the span ID generator.
     next: AtomicU64,
 }
@@ -104,8 +104,8 @@ impl Traces {
     ///
     /// Returns an error if a secret cannot be read.
     pub(crate) fn start(config: &gateway_config::Traces, jobs: &jobs::Jobs) -> Result<Self, String> {
-        let Some(collector) = otlp::Collector::of(config)? else { return Ok(Self::default()) };
-        let (messages, waiting) = mpsc::channel(WAITING_MAX);
+        let Some(collector) = otlp::Collector::from_config(config)? else { return Ok(Self::default()) };
+        let (messages, waiting) = mpsc::channel(QUEUED_SPANS_MAX);
         let job = jobs::Job::new("trace-export");
         jobs.supervise(job, (collector, waiting), |(collector, waiting), reporter| {
             Box::pin(collector.run(waiting, reporter))
@@ -114,15 +114,15 @@ impl Traces {
         getrandom::fill(&mut seed).map_err(|error| error.to_string())?;
         let sample_percent = config.sample_percent.into();
         let next = AtomicU64::new(u64::from_le_bytes(seed));
-        let content = config.content.then(Room::new);
+        let content = config.content.then(ContentBudget::new);
         Ok(Self(Some(Arc::new(Exporter { messages, sample_percent, content, next }))))
     }
 
     /// Starts a request's trace, or continues the client's trace. Returns `None` if the request is not sampled.
-    pub fn begin(&self, headers: &HeaderMap, request: [u8; 16], began_us: u64) -> Option<Arc<RequestTrace>> {
+    pub fn start_trace(&self, headers: &HeaderMap, request: [u8; 16], began_us: u64) -> Option<Arc<RequestTrace>> {
         let exporter = self.0.as_ref()?;
-        let of_client = headers.get(TRACEPARENT).and_then(|value| read(value.to_str().ok()?));
-        let id = exporter.id();
+        let of_client = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
+        let id = exporter.next_span_id();
         let (trace, parent, is_sampled) = match of_client {
             Some((trace, parent, is_sampled)) => (trace, Some(parent), is_sampled),
             // A request that starts a new trace uses its request ID as the trace ID.
@@ -148,7 +148,7 @@ impl Exporter {
     /// Returns a new span ID, which is never 0.
     ///
     /// Source: `SplitMix64`, Steele et al. 2014.
-    fn id(&self) -> u64 {
+    fn next_span_id(&self) -> u64 {
         let mut id = self.next.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
         id = (id ^ id >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         id = (id ^ id >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -163,8 +163,8 @@ impl Exporter {
 
 /// The data collected for a request's span, which is exported when the request ends.
 #[derive(Debug, Default)]
-struct Known {
-    name: Option<Name>,
+struct RequestSpanData {
+    name: Option<SpanName>,
     attributes: Vec<Attribute>,
     is_error: bool,
     /// The client's API format, if the response is to be captured in the trace.
@@ -181,7 +181,7 @@ pub struct RequestTrace {
     id: u64,
     parent: Option<u64>,
     began_us: u64,
-    known: Mutex<Known>,
+    known: Mutex<RequestSpanData>,
 }
 
 impl RequestTrace {
@@ -190,7 +190,7 @@ impl RequestTrace {
     }
 
     /// Sets the name, attributes and error status of the request's span.
-    pub fn note(&self, name: Name, attributes: Vec<Attribute>, is_error: bool) {
+    pub fn annotate(&self, name: SpanName, attributes: Vec<Attribute>, is_error: bool) {
         let mut known = self.known.lock();
         (known.name, known.attributes, known.is_error) = (Some(name), attributes, is_error);
     }
@@ -199,34 +199,34 @@ impl RequestTrace {
     ///
     /// A response that guardrails screen is not captured, because it can contain values that were hidden from the
     /// model.
-    pub fn asked(&self, wire: Wire, body: &Bytes, is_screened: bool) {
+    pub fn capture_request(&self, wire: Wire, body: &Bytes, is_screened: bool) {
         if self.exporter.content.is_some() {
             self.known.lock().answer = (!is_screened).then_some(wire);
-            self.hold(wire, body.clone(), false);
+            self.capture_content(wire, body.clone(), false);
         }
     }
 
     /// Wraps a successful response so that its body is also captured, if that is enabled.
-    pub fn answered(self: &Arc<Self>, response: Response<Body>) -> Response<Body> {
+    pub fn capture_response(self: &Arc<Self>, response: Response<Body>) -> Response<Body> {
         let Some(wire) = self.known.lock().answer.filter(|_| response.status().is_success()) else { return response };
-        response.map(|body| Body::new(CopiedBody::new(body, self.clone(), wire)))
+        response.map(|body| Body::new(CapturingBody::new(body, self.clone(), wire)))
     }
 
-    fn hold(&self, wire: Wire, text: Bytes, is_answer: bool) {
-        let held = self.exporter.content.as_ref().and_then(|room| room.hold(wire, text, is_answer));
-        self.known.lock().content.extend(held.map(|content| ("", Said::Content(Arc::new(content)))));
+    fn capture_content(&self, wire: Wire, text: Bytes, is_answer: bool) {
+        let held = self.exporter.content.as_ref().and_then(|room| room.reserve(wire, text, is_answer));
+        self.known.lock().content.extend(held.map(|content| ("", AttributeValue::Content(Arc::new(content)))));
     }
 
     /// Exports a child span that runs from `began_us` until now.
-    pub fn did(&self, name: &'static str, began_us: u64) {
+    pub fn record_span(&self, name: &'static str, began_us: u64) {
         self.exporter.send(Span {
-            id: self.exporter.id(),
+            id: self.exporter.next_span_id(),
             parent: Some(self.id),
             ..self.span((name, None), SpanKind::Internal, began_us)
         });
     }
 
-    fn span(&self, name: Name, kind: SpanKind, began_us: u64) -> Span {
+    fn span(&self, name: SpanName, kind: SpanKind, began_us: u64) -> Span {
         let trace = self.trace;
         let id = self.id;
         let parent = self.parent;
@@ -236,7 +236,7 @@ impl RequestTrace {
 
 impl Drop for RequestTrace {
     fn drop(&mut self) {
-        let Known { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.known.lock());
+        let RequestSpanData { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.known.lock());
         attributes.extend(content);
         let span = self.span(name.unwrap_or(("request", None)), SpanKind::Server, self.began_us);
         self.exporter.send(Span { attributes, is_error, ..span });
@@ -254,8 +254,8 @@ pub struct CallTrace {
 }
 
 impl CallTrace {
-    pub fn begin(request: &Arc<RequestTrace>, operation: &'static str) -> Self {
-        let id = request.exporter.id();
+    pub fn start(request: &Arc<RequestTrace>, operation: &'static str) -> Self {
+        let id = request.exporter.next_span_id();
         Self { request: request.clone(), id, began_us: boot_us(), operation, first_byte_us: None }
     }
 
@@ -268,7 +268,7 @@ impl CallTrace {
         HeaderValue::from_bytes(&text).expect("digits are plain ASCII")
     }
 
-    pub fn answered(&mut self) {
+    pub fn mark_responded(&mut self) {
         self.first_byte_us = Some(boot_us());
     }
 
@@ -282,14 +282,14 @@ impl CallTrace {
         let span = request.span((operation, Some(model)), SpanKind::Client, began_us);
         if let Some(first) = first_byte_us.filter(|_| is_stream) {
             let stream = request.span(("stream", None), SpanKind::Internal, first);
-            request.exporter.send(Span { id: request.exporter.id(), parent: Some(id), ..stream });
+            request.exporter.send(Span { id: request.exporter.next_span_id(), parent: Some(id), ..stream });
         }
         request.exporter.send(Span { id, parent: Some(request.id), attributes, is_error, ..span });
     }
 }
 
 /// Parses a `traceparent` header of the form `00-TRACE-PARENT-FLAGS`. Later versions start with the same fields.
-fn read(header: &str) -> Option<([u8; 16], u64, bool)> {
+fn parse_traceparent(header: &str) -> Option<([u8; 16], u64, bool)> {
     let mut parts = header.trim().split('-');
     let version = parts.next()?;
     let trace = parts.next()?;
@@ -309,12 +309,12 @@ mod tests {
     #[test]
     fn a_valid_client_trace_is_parsed_and_an_invalid_one_is_ignored() {
         let header = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-        let (trace, parent, is_sampled) = read(header).unwrap();
+        let (trace, parent, is_sampled) = parse_traceparent(header).unwrap();
         assert_eq!((hex::encode(trace).as_str(), parent, is_sampled), (&header[3..35], 0x00f0_67aa_0ba9_02b7, true));
-        assert!(!read(&header.replace("-01", "-00")).unwrap().2);
-        assert!(read(&header.replace("00-4", "cc-4")).is_some(), "a later version");
+        assert!(!parse_traceparent(&header.replace("-01", "-00")).unwrap().2);
+        assert!(parse_traceparent(&header.replace("00-4", "cc-4")).is_some(), "a later version");
         for wrong in ["", "00", &header[..40], &header.replace("00-4", "ff-4"), &header.replace("4bf9", "zzzz")] {
-            assert_eq!(read(wrong), None, "{wrong}");
+            assert_eq!(parse_traceparent(wrong), None, "{wrong}");
         }
     }
 }

@@ -20,21 +20,21 @@ mod side_requests;
 mod socket;
 
 pub use bucket::Bucket;
-pub use cloud_request::OfCloud;
-pub use error_normalization::WithoutCredit;
+pub use cloud_request::CloudResponseMarker;
+pub use error_normalization::OutOfCreditMarker;
 pub use exchange::{Checkout, Destination};
-pub use headers::{HeldBack, for_target, id_at_provider, kept, passed_back};
-pub use key_check::KeyTrial;
-pub use model_check::ModelTrial;
+pub use headers::{WithheldHeaders, for_target, forwardable_headers, headers_for_client, provider_request_id};
+pub use key_check::KeyCheckResult;
+pub use model_check::ModelCheckResult;
 pub use payload::{Files, Payload};
 pub use socket::{ProviderSocket, take_socket};
 
 use crate::admission::Admission;
 use crate::error::Error;
 use crate::routing::credential::Credential;
-use crate::routing::{Place, Pool, Target, pacing};
-use crate::send_gate::{Gate, Passed};
-use address::address;
+use crate::routing::{Pool, Target, TargetLocation, pacing};
+use crate::send_gate::{GateStatus, SendGate};
+use address::join_url;
 use exchange::Exchange;
 use gateway_config::Dialect;
 use http::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
@@ -49,7 +49,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// An upstream response whose body has not been read yet.
-pub type Answer = Response<reqwest::Body>;
+pub type UpstreamResponse = Response<reqwest::Body>;
 
 /// The client for all upstreams. Clones share its connections.
 #[derive(Clone, Debug)]
@@ -107,13 +107,13 @@ impl Client {
         path: &str,
         headers: HeaderMap,
         body: Payload,
-        gate: Gate,
+        gate: SendGate,
         deadline: Instant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<UpstreamResponse, Error> {
         let target = destination.target;
         let (base, credentials) = match (destination.base(), &target.place) {
-            (Some(base), Place::Http { credentials, .. }) => (base, credentials),
-            (_, Place::Loopback) if gate.pass() => return Ok(loopback::answer(&body.joined())),
+            (Some(base), TargetLocation::Http { credentials, .. }) => (base, credentials),
+            (_, TargetLocation::Loopback) if gate.try_pass() => return Ok(loopback::respond(&body.to_bytes())),
             _ => return Err(Error::UpstreamUnreachable),
         };
         if let Some(cloud) = &target.cloud {
@@ -122,24 +122,24 @@ impl Client {
         }
         let exchange = |credential: Option<&Credential>, mut headers: HeaderMap, body: Payload, checkout| {
             if let Some(credential) = credential {
-                credential.put(&mut headers);
+                credential.add_header(&mut headers);
             }
-            add_needed(target.dialect, &mut headers);
+            add_required_headers(target.dialect, &mut headers);
             Exchange { target, base, path, headers, body, checkout }
         };
-        let (sent, second) = credentials.in_order();
+        let (sent, second) = credentials.primary_and_fallback();
         let spare = second.map(|second| Box::new((second, headers.clone(), body.clone(), gate.clone())));
         let answer = self.execute(exchange(sent.as_ref(), headers, body, checkout), gate, deadline).await?;
         let Some(spare) = spare.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
-            return Ok(secret_masking::masked(answer, sent.as_ref(), base));
+            return Ok(secret_masking::mask_credential(answer, sent.as_ref(), base));
         };
         // This frees the connection for the second request.
         drop(answer);
         let again = async move {
             let (sent, headers, body, gate) = *spare;
             let again = self.execute(exchange(Some(&sent), headers, body, None), gate.clone(), deadline).await;
-            credentials.note_second(&target.name, &sent, gate.lock().passed == Passed::TooLate);
-            Ok(secret_masking::masked(again?, Some(&sent), base))
+            credentials.record_fallback(&target.name, &sent, gate.lock().passed == GateStatus::TooLate);
+            Ok(secret_masking::mask_credential(again?, Some(&sent), base))
         };
         Box::pin(again).await
     }
@@ -147,13 +147,13 @@ impl Client {
 
 /// Records the rate limits and credit status that a response reports. Credit errors from marketplace suppliers are
 /// ignored, because the gateway has no account with them.
-fn note_pace(target: &Target, answer: &mut Answer) {
+fn record_rate_limits(target: &Target, answer: &mut UpstreamResponse) {
     let now = Instant::now();
     if target.supplier.is_some() {
-        answer.extensions_mut().remove::<WithoutCredit>();
+        answer.extensions_mut().remove::<OutOfCreditMarker>();
     }
-    if answer.extensions().get::<WithoutCredit>().is_some() {
-        if target.pace.note_without_credit(now) {
+    if answer.extensions().get::<OutOfCreditMarker>().is_some() {
+        if target.pace.mark_out_of_credit(now) {
             tracing::error!(
                 provider = %target.name,
                 "the provider account for this target is out of credit; retrying once a minute"
@@ -161,7 +161,7 @@ fn note_pace(target: &Target, answer: &mut Answer) {
         }
         return;
     }
-    target.pace.note_answer(answer.status().as_u16(), answer.headers(), now, base::clock::wall_us());
+    target.pace.record_response(answer.status().as_u16(), answer.headers(), now, base::clock::wall_us());
 }
 
 /// Reports the rate limits in a response's headers to the ledger, if the provider has ever reported limits.
@@ -169,12 +169,12 @@ pub async fn record_provider_limits(
     admission: &Admission,
     pool: &Pool,
     target: &Target,
-    outcome: &Result<Answer, Error>,
+    outcome: &Result<UpstreamResponse, Error>,
 ) {
-    let speaks_of_limits = |answer: &&Answer| answer.extensions().get::<WithoutCredit>().is_none();
-    let answer = outcome.as_ref().ok().filter(|_| target.pace.is_known()).filter(speaks_of_limits);
+    let speaks_of_limits = |answer: &&UpstreamResponse| answer.extensions().get::<OutOfCreditMarker>().is_none();
+    let answer = outcome.as_ref().ok().filter(|_| target.pace.has_reported_limits()).filter(speaks_of_limits);
     let Some(answer) = answer else { return };
-    let said = pacing::said(answer.status().as_u16(), answer.headers(), base::clock::wall_us());
+    let said = pacing::provider_report(answer.status().as_u16(), answer.headers(), base::clock::wall_us());
     if said != ProviderReport::default() {
         Box::pin(admission.report_provider(&target.provider_pool, pool.request_max, said)).await;
     }
@@ -184,7 +184,7 @@ pub async fn record_provider_limits(
 ///
 /// Responses are parsed as they are relayed, and a request without `Accept-Encoding` would accept any encoding (RFC
 /// 9110, 12.5.3).
-fn add_needed(dialect: Dialect, headers: &mut HeaderMap) {
+fn add_required_headers(dialect: Dialect, headers: &mut HeaderMap) {
     headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     if let Some((name, value)) = dialect.family().vendor().needs_header {
         headers.entry(name).or_insert(HeaderValue::from_static(value));

@@ -4,13 +4,13 @@ mod signature;
 mod slack;
 
 use base::clock;
-use gateway_config::{AlertForm, Quotas};
+use gateway_config::{AlertFormat, Quotas};
 use serde_json::Value;
 use signature::hmac;
 use std::time::Duration;
 
 /// The timeout for a webhook request.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client for the alert webhook and the heartbeat URL. The URLs can contain secrets and are never displayed.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ impl Webhook {
     /// # Errors
     ///
     /// Returns an error if a secret cannot be read or the HTTP client cannot be created.
-    pub fn of(config: &Quotas) -> Result<Option<Self>, String> {
+    pub fn from_config(config: &Quotas) -> Result<Option<Self>, String> {
         let reveal = |name: &str, secret: &gateway_config::Secret| {
             secret.reveal().map_err(|error| format!("quotas.{name}: {error}"))
         };
@@ -40,20 +40,20 @@ impl Webhook {
             return Ok(None);
         }
         let http =
-            reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(ANSWER_MAX).build();
+            reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT).build();
         let http = http.map_err(|error| format!("cannot create the HTTP client for the alert webhook: {error}"))?;
         let form = config.alert_form;
-        let is_chat = form == AlertForm::Slack || form == AlertForm::Auto && slack::is_address(&url);
+        let is_chat = form == AlertFormat::Slack || form == AlertFormat::Auto && slack::is_slack_url(&url);
         Ok(Some(Self { http, url, secret, is_chat, heartbeat_url }))
     }
 
     /// Returns whether an alert URL is configured.
-    pub fn takes_alerts(&self) -> bool {
+    pub fn has_alert_url(&self) -> bool {
         !self.url.is_empty()
     }
 
     /// Returns whether a heartbeat URL is configured.
-    pub fn takes_heartbeats(&self) -> bool {
+    pub fn has_heartbeat_url(&self) -> bool {
         !self.heartbeat_url.is_empty()
     }
 
@@ -63,12 +63,12 @@ impl Webhook {
     ///
     /// Returns an error if the request fails or the receiver returns a non-2xx status.
     pub async fn send(&self, alert: &Value) -> Result<(), String> {
-        if !self.takes_alerts() {
+        if !self.has_alert_url() {
             return Ok(());
         }
         let mut body = if self.is_chat { slack::message(alert) } else { alert.clone() };
         if !self.is_chat && body.get("what").is_none() {
-            body["what"] = slack::sentence(alert).into();
+            body["what"] = slack::describe_alert(alert).into();
         }
         let body = body.to_string();
         let mut request = self.http.post(&self.url).header("content-type", "application/json");
@@ -77,7 +77,7 @@ impl Webhook {
             let code = hmac(self.secret.as_bytes(), format!("{seconds}.{body}").as_bytes());
             request = request.header("x-tokligence-signature", format!("t={seconds},v1={code}"));
         }
-        answered(request.body(body)).await
+        send_checked(request.body(body)).await
     }
 
     /// Sends a heartbeat that indicates that the cluster is working.
@@ -85,12 +85,12 @@ impl Webhook {
     /// # Errors
     ///
     /// Returns the same errors as [`Webhook::send`].
-    pub async fn beat(&self) -> Result<(), String> {
-        answered(self.http.get(&self.heartbeat_url)).await
+    pub async fn send_heartbeat(&self) -> Result<(), String> {
+        send_checked(self.http.get(&self.heartbeat_url)).await
     }
 }
 
-async fn answered(request: reqwest::RequestBuilder) -> Result<(), String> {
+async fn send_checked(request: reqwest::RequestBuilder) -> Result<(), String> {
     match request.send().await {
         Ok(answer) if answer.status().is_success() => Ok(()),
         Ok(answer) => Err(format!("the server returned HTTP status {}", answer.status().as_u16())),

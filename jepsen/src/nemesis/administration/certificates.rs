@@ -1,45 +1,45 @@
 //! A nemesis that renews certificates. Each node in turn gets new certificate files, shuts down gracefully, and
 //! restarts.
 
-use super::super::{Case, Ground, Needs, Nemesis};
-use super::end;
+use super::super::{Injection, Nemesis, Requirement, RunProperties};
+use super::shut_down;
 use crate::db::{Launch, Node};
 use crate::fabric;
 use anyhow::{Context, ensure};
 use std::ffi::OsString;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The nemesis that gives every node a new certificate.
 pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
     name: "certificates",
     about: "one node after the other gets a new certificate, ends, and starts again; its neighbour looks at it",
-    cannot: |ground: &Ground| match (ground.nodes, fabric::is_inside()) {
+    cannot: |ground: &RunProperties| match (ground.nodes, fabric::is_inside()) {
         (1, _) => Some("a node that is alone shows none".to_owned()),
         (_, true) => None,
         (_, false) => Some("nodes show none on loopback".to_owned()),
     },
-    needs: Needs::Nothing,
+    needs: Requirement::Nothing,
     strike: |case, _| {
         Box::pin(async move {
             let nodes = &case.scene.db.nodes;
             for (place, node) in nodes.iter().enumerate() {
-                let victim = case.victim_named(node)?;
+                let victim = case.claim_node(node)?;
                 let certificate = case.scene.db.fabric.renew_certificate(victim.member())?;
-                end(&victim).await?;
+                shut_down(&victim).await?;
                 victim.start().await?;
-                let shown = shown(case, &nodes[(place + 1) % nodes.len()], &victim).await?;
+                let shown = handshake_output(case, &nodes[(place + 1) % nodes.len()], &victim).await?;
                 ensure!(shown.contains(certificate.trim()), "node {} shows another certificate: {shown}", victim.id);
             }
-            case.struck(&case.scene.db.ids(), "every node shows a new certificate");
+            case.record_effect(&case.scene.db.ids(), "every node shows a new certificate");
             Ok(())
         })
     },
 };
 
 /// Returns the output of a TLS handshake between two nodes, including the certificate that `to` presents.
-async fn shown(case: &Case<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
+async fn handshake_output(case: &Injection<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
     let fabric = &case.scene.db.fabric;
     let dir = fabric.certificates().context("nodes show no certificates here")?;
     let file = |name: String| dir.join(name).into_os_string();
@@ -55,6 +55,7 @@ async fn shown(case: &Case<'_>, from: &Node, to: &Node) -> anyhow::Result<String
     ] {
         args.extend([option.into(), value]);
     }
-    let launch = Launch { through: fabric.inside(from.id), program: "openssl".into(), args, ..Launch::default() };
-    Ok(String::from_utf8_lossy(&launch.output(PATIENCE).await?.stdout).into_owned())
+    let launch =
+        Launch { through: fabric.command_prefix(from.id), program: "openssl".into(), args, ..Launch::default() };
+    Ok(String::from_utf8_lossy(&launch.output(HANDSHAKE_TIMEOUT).await?.stdout).into_owned())
 }

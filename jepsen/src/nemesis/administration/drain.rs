@@ -1,10 +1,10 @@
 //! A nemesis that drains a node for maintenance and then returns it to service.
 
-use super::super::membership::{again, needs_three};
-use super::super::{Case, Needs, Nemesis};
-use super::{end, until_member, until_ready};
+use super::super::membership::{needs_three_nodes, send_with_retry};
+use super::super::{Injection, Nemesis, Requirement};
+use super::{shut_down, wait_for_member, wait_for_readiness};
 use crate::db::Node;
-use crate::rng::Chance;
+use crate::rng::Rng;
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -13,18 +13,18 @@ use serde_json::{Value, json};
 pub(in crate::nemesis) const DRAIN: Nemesis = Nemesis {
     name: "drain",
     about: "a node is drained, restarted every other time, and takes part again",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
-            let victim = case.victim(chance)?;
+            let victim = case.claim_victim(chance)?;
             let worked = match drain(case, &victim).await {
-                Ok(()) => work_on(case, chance, &victim).await,
+                Ok(()) => simulate_maintenance(case, chance, &victim).await,
                 failed => failed,
             };
             // End the drain regardless of the outcome.
-            again(case, Method::DELETE, &path(&victim), None).await?;
-            worked.and(until_ready(case, &victim, true).await)
+            send_with_retry(case, Method::DELETE, &path(&victim), None).await?;
+            worked.and(wait_for_readiness(case, &victim, true).await)
         })
     },
 };
@@ -34,29 +34,29 @@ fn path(node: &Node) -> String {
 }
 
 /// Drains a node. Once the node reports that it is not ready, clients use other nodes until the node is released.
-pub(super) async fn drain(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
-    again(case, Method::PUT, &path(node), Some(&json!({}))).await?;
-    until_ready(case, node, false).await?;
-    node.avoid();
-    drained(case, node).await
+pub(super) async fn drain(case: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
+    send_with_retry(case, Method::PUT, &path(node), Some(&json!({}))).await?;
+    wait_for_readiness(case, node, false).await?;
+    node.divert_clients();
+    wait_until_drained(case, node).await
 }
 
 /// Waits until a node has released all its capacity and is not the leader.
-async fn drained(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
+async fn wait_until_drained(case: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
     let id = node.member();
     let is_drained = |member: &Value, status: &Value| status["leader_id"] != id && member["part"] == "drained";
-    until_member(case, id, is_drained).await.context("it is to be drained")
+    wait_for_member(case, id, is_drained).await.context("it is to be drained")
 }
 
-async fn work_on(case: &Case<'_>, chance: &mut Chance, node: &Node) -> anyhow::Result<()> {
-    case.struck(&[node.id], format!("member {} is drained", node.member()));
+async fn simulate_maintenance(case: &Injection<'_>, chance: &mut Rng, node: &Node) -> anyhow::Result<()> {
+    case.record_effect(&[node.id], format!("member {} is drained", node.member()));
     tokio::time::sleep(chance.millis(0, 2_000)).await;
     if chance.one_in(2) {
-        end(node).await?;
+        shut_down(node).await?;
         node.start().await?;
-        drained(case, node).await.context("after its restart")?;
+        wait_until_drained(case, node).await.context("after its restart")?;
         if case.scene.db.admin().is_ready(node).await {
-            case.broken(format!("node {} is drained, and ready after its restart", node.id));
+            case.record_violation(format!("node {} is drained, and ready after its restart", node.id));
         }
     }
     Ok(())

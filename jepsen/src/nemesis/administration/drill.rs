@@ -4,9 +4,9 @@
 //! own database or mistakenly uses the cluster's database, in which case it must exit on its own. The checkers
 //! determine whether the drill harmed the cluster.
 
-use super::super::{Case, Ground, Needs, Nemesis, always};
+use super::super::{Injection, Nemesis, Requirement, RunProperties, never_skip};
 use super::backup::take;
-use crate::db::stores::cannot_postgres;
+use crate::db::stores::postgres_skip_reason;
 use crate::db::{ADMIN_KEY, Launch};
 use crate::fabric;
 use anyhow::{Context, ensure};
@@ -16,26 +16,29 @@ use std::time::Duration;
 use tokio::process::Child;
 
 /// The timeout for the restored node. A debug build on a busy machine is slow.
-const WITHIN: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(100);
+const NODE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The exit code of a command that was rejected because two clusters would each have admitted the full limits.
-const CONFLICT: Option<i32> = Some(6);
+const EXIT_CONFLICT: Option<i32> = Some(6);
 
 /// The nemesis that runs a restored single-node cluster alongside the live cluster.
 pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     name: "drill",
     about: "a backup is restored beside the cluster, with a database of its own and no upstream, and serves a while",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let own = case.scene.db.dir()?.join(format!("drill-{}.db", case.fault));
             let mut drill = Drill::restore(case, Some(&own)).await?;
-            drill.until_it_leads().await?;
-            case.struck(&[], format!("cluster {} began at index {}", drill.made["cluster_id"], drill.made["index"]));
+            drill.wait_until_leader().await?;
+            case.record_effect(
+                &[],
+                format!("cluster {} began at index {}", drill.made["cluster_id"], drill.made["index"]),
+            );
             tokio::time::sleep(chance.millis(3_000, 8_000)).await;
             if let Some(status) = drill.process.try_wait()? {
-                case.broken(format!("the drill ended with {status}"));
+                case.record_violation(format!("the drill ended with {status}"));
             }
             drill.clear().await
         })
@@ -46,22 +49,24 @@ pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
 pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
     name: "stray-drill",
     about: "the same with the database of the cluster, by a slip: it ends by itself",
-    cannot: |ground: &Ground| match cannot_postgres() {
+    cannot: |ground: &RunProperties| match postgres_skip_reason() {
         None if ground.nodes > 1 && !fabric::is_inside() => Some("on loopback it reaches the nodes".to_owned()),
         cannot => cannot,
     },
-    needs: Needs::Postgres,
+    needs: Requirement::Postgres,
     strike: |case, _| {
         Box::pin(async move {
             let mut drill = Drill::restore(case, None).await?;
-            match tokio::time::timeout(WITHIN, drill.process.wait()).await {
+            match tokio::time::timeout(NODE_TIMEOUT, drill.process.wait()).await {
                 Ok(ended) => {
                     let status = ended?;
                     let log = std::fs::read_to_string(&drill.log)?;
                     ensure!(log.contains("and uses the same database"), "it ended with {status}: {log}");
-                    case.struck(&[], format!("the drill ended with {status}"));
+                    case.record_effect(&[], format!("the drill ended with {status}"));
                 }
-                Err(_) => case.broken(format!("a drill in the cluster's database goes on after {WITHIN:?}")),
+                Err(_) => {
+                    case.record_violation(format!("a drill in the cluster's database goes on after {NODE_TIMEOUT:?}"))
+                }
             }
             drill.clear().await
         })
@@ -82,7 +87,7 @@ struct Drill {
 impl Drill {
     /// Takes a backup, restores a node from it, and starts the node. The node uses the cluster's database if `database`
     /// is `None`.
-    async fn restore(case: &Case<'_>, database: Option<&Path>) -> anyhow::Result<Self> {
+    async fn restore(case: &Injection<'_>, database: Option<&Path>) -> anyhow::Result<Self> {
         let db = &case.scene.db;
         let (backup, taken) = take(case).await?;
         let file = |ending: &str| Ok::<_, anyhow::Error>(db.dir()?.join(format!("drill-{}{ending}", case.fault)));
@@ -98,17 +103,20 @@ impl Drill {
         let first = db.nodes.first().context("there is no node")?;
         if db.nodes.len() > 1 {
             let refused = db.command(Some(first.id), &words).await?;
-            if refused.code != CONFLICT {
-                case.broken(format!("a restore beside the nodes ended with {:?}: {}", refused.code, refused.error));
+            if refused.code != EXIT_CONFLICT {
+                case.record_violation(format!(
+                    "a restore beside the nodes ended with {:?}: {}",
+                    refused.code, refused.error
+                ));
             }
             if !fabric::is_inside() {
                 words.push("--beside");
             }
         }
-        let made = db.command(None, &words).await?.done()?;
+        let made = db.command(None, &words).await?.json()?;
         for field in ["index", "term", "digest"] {
             if made[field] != taken[field] {
-                case.broken(format!("the {field} of {taken} is another one after the restore: {made}"));
+                case.record_violation(format!("the {field} of {taken} is another one after the restore: {made}"));
             }
         }
         let program = db.binaries.gatewayd.clone();
@@ -117,7 +125,7 @@ impl Drill {
         Ok(Self { made, process, data, backup, log, url: format!("http://{ip}:{HTTP_PORT}/api/v1/admin/cluster") })
     }
 
-    async fn until_it_leads(&mut self) -> anyhow::Result<()> {
+    async fn wait_until_leader(&mut self) -> anyhow::Result<()> {
         let http = crate::client::http()?;
         let looked = async {
             loop {
@@ -131,10 +139,10 @@ impl Drill {
                 {
                     return Ok(());
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(WITHIN, looked).await.context("the drill never leads")?
+        tokio::time::timeout(NODE_TIMEOUT, looked).await.context("the drill never leads")?
     }
 
     /// Kills the restored node and removes its files, except for the log.
@@ -149,10 +157,10 @@ impl Drill {
 const HTTP_PORT: u16 = 8081;
 const PEER_PORT: u16 = 7081;
 /// An upstream URL on which nothing listens.
-const NOWHERE: &str = "http://127.0.0.1:1/v1";
+const UNREACHABLE_URL: &str = "http://127.0.0.1:1/v1";
 
 /// Returns the first node's configuration, adapted for another machine.
-fn configuration(case: &Case<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
+fn configuration(case: &Injection<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
     let db = &case.scene.db;
     let node = db.nodes.first().context("there is no node")?;
     let ip = db.upstream.address.ip();
@@ -161,7 +169,7 @@ fn configuration(case: &Case<'_>, database: Option<&Path>, data: &Path) -> anyho
         Some(("data_dir", _)) => format!("data_dir = {data:?}\n"),
         Some(("listen", old)) if old.contains(&node.http.to_string()) => format!("listen = \"{ip}:{HTTP_PORT}\"\n"),
         Some(("listen", _)) => format!("listen = \"{ip}:{PEER_PORT}\"\n"),
-        Some(("base_url", _)) => format!("base_url = \"{NOWHERE}\"\n"),
+        Some(("base_url", _)) => format!("base_url = \"{UNREACHABLE_URL}\"\n"),
         Some(("database_url", _)) if database.is_some() => {
             format!("database_url = \"sqlite:{}\"\n", database.unwrap_or(data).display())
         }

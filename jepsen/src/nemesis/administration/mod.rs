@@ -25,7 +25,7 @@ pub(super) use models::MODELS;
 pub(super) use recover::RECOVER;
 pub(super) use rotation::ROTATION;
 
-use super::{Case, Nemesis, membership};
+use super::{Injection, Nemesis, membership};
 use crate::client::ChatClient;
 use crate::db::{Node, PROMPT_TOKENS};
 use crate::history::{Call, Chat, Outcome, Pool};
@@ -62,11 +62,11 @@ const POOL: &str = "administered";
 const CONCURRENT: u64 = 20;
 const OUTPUT_TOKENS: u64 = 16;
 /// The number of tokens that each request to the pool reserves and uses.
-const TAKE: u64 = PROMPT_TOKENS + OUTPUT_TOKENS;
+const REQUEST_TOKENS: u64 = PROMPT_TOKENS + OUTPUT_TOKENS;
 
 /// The shutdown timeout, which covers draining and shipping usage records.
-const DRAINED_WITHIN: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(100);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the pool for the nemeses that change limits and keys.
 pub(crate) fn pool() -> Pool {
@@ -74,7 +74,7 @@ pub(crate) fn pool() -> Pool {
 }
 
 /// Sends a chat request to a node with the nemesis's own key, and records it like a client operation.
-async fn ask(case: &Case<'_>, http: &ChatClient, node: &Node, (name, secret): (&str, &str)) -> Outcome {
+async fn send_chat(case: &Injection<'_>, http: &ChatClient, node: &Node, (name, secret): (&str, &str)) -> Outcome {
     let chat = Chat {
         model: POOL.to_owned(),
         key: name.to_owned(),
@@ -83,17 +83,17 @@ async fn ask(case: &Case<'_>, http: &ChatClient, node: &Node, (name, secret): (&
         ..Chat::default()
     };
     let recorder = &case.scene.recorder;
-    let op = recorder.begin(0, node.id, |_| Call::Chat(chat.clone()));
+    let op = recorder.start_op(0, node.id, |_| Call::Chat(chat.clone()));
     let outcome = http.call(node, op, &chat, secret).await;
-    recorder.end(op, outcome.clone());
+    recorder.finish_op(op, outcome.clone());
     outcome
 }
 
 /// Returns the cluster status from the first node that knows of a leader.
-async fn status(case: &Case<'_>) -> anyhow::Result<Value> {
+async fn status(case: &Injection<'_>) -> anyhow::Result<Value> {
     let admin = case.scene.db.admin();
     for node in &case.scene.db.nodes {
-        match admin.ask(node, Method::GET, "/cluster", None).await {
+        match admin.request(node, Method::GET, "/cluster", None).await {
             Ok((200, status)) if status["leader_id"].is_u64() => return Ok(status),
             _ => {}
         }
@@ -102,7 +102,7 @@ async fn status(case: &Case<'_>) -> anyhow::Result<Value> {
 }
 
 /// Waits until the cluster status of a member satisfies `is_so`. Some nodes learn of a change later than others.
-async fn until_member(case: &Case<'_>, id: u64, is_so: impl Fn(&Value, &Value) -> bool) -> anyhow::Result<()> {
+async fn wait_for_member(case: &Injection<'_>, id: u64, is_so: impl Fn(&Value, &Value) -> bool) -> anyhow::Result<()> {
     let looked = async {
         loop {
             if let Ok(status) = status(case).await
@@ -111,28 +111,28 @@ async fn until_member(case: &Case<'_>, id: u64, is_so: impl Fn(&Value, &Value) -
             {
                 return;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(DRAINED_WITHIN, looked).await.with_context(|| format!("member {id} is never so"))
+    tokio::time::timeout(SHUTDOWN_TIMEOUT, looked).await.with_context(|| format!("member {id} is never so"))
 }
 
 /// Waits until a node's readiness equals `wanted`.
-async fn until_ready(case: &Case<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
+async fn wait_for_readiness(case: &Injection<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
     let admin = case.scene.db.admin();
     let looked = async {
         while admin.is_ready(node).await != wanted {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let word = if wanted { "ready" } else { "out of the balancer" };
-    tokio::time::timeout(DRAINED_WITHIN, looked).await.with_context(|| format!("node {} is never {word}", node.id))
+    tokio::time::timeout(SHUTDOWN_TIMEOUT, looked).await.with_context(|| format!("node {} is never {word}", node.id))
 }
 
 /// Shuts a node down gracefully.
-async fn end(node: &Node) -> anyhow::Result<()> {
+async fn shut_down(node: &Node) -> anyhow::Result<()> {
     node.signal(Signal::TERM).await?;
-    let status = node.wait_exit(DRAINED_WITHIN).await.context("it did not drain")?;
+    let status = node.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not drain")?;
     ensure!(status.success(), "node {} ended with {status}", node.id);
     Ok(())
 }

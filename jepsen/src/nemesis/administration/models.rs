@@ -1,7 +1,7 @@
 //! A nemesis that adds, replaces and removes a model under load. After each change, it queries how every node would
 //! route a request for the model.
 
-use super::super::{Case, Needs, Nemesis, always};
+use super::super::{Injection, Nemesis, Requirement, never_skip};
 use crate::clock;
 use crate::db::Node;
 use reqwest::Method;
@@ -9,17 +9,17 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// The time within which every responsive node must apply a change.
-const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
+const APPLY_DEADLINE: Duration = Duration::from_secs(1);
 /// The number of attempts for a node that has a fault.
-const TRIES: u32 = 50;
-const AGAIN: Duration = Duration::from_millis(100);
+const ATTEMPTS_MAX: u32 = 50;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The nemesis that changes models under load.
 pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     name: "models",
     about: "a model is added, given another upstream and removed; every node goes by each change within a second",
-    cannot: always,
-    needs: Needs::Nothing,
+    cannot: never_skip,
+    needs: Requirement::Nothing,
     strike: |case, _| {
         Box::pin(async move {
             let name = format!("added-{}", case.fault);
@@ -33,26 +33,26 @@ pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
                 change(case, &method, &path, body.as_ref()).await?;
                 let changed_us = clock::boot_us();
                 for node in &case.scene.db.nodes {
-                    until_it_serves(case, node, &name, serves, changed_us).await;
+                    wait_for_route(case, node, &name, serves, changed_us).await;
                 }
             }
-            case.struck(&[], format!("{name} came, changed and went"));
+            case.record_effect(&[], format!("{name} came, changed and went"));
             Ok(())
         })
     },
 };
 
 /// Applies a change through the first node that accepts it. A change that was already applied counts as a success.
-async fn change(case: &Case<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
-    for _ in 0..TRIES {
+async fn change(case: &Injection<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
         for node in &case.scene.db.nodes {
-            match case.scene.db.admin().ask(node, method.clone(), path, body).await {
+            match case.scene.db.admin().request(node, method.clone(), path, body).await {
                 Ok((200, _)) => return Ok(()),
                 Ok((404, _)) if body.is_none() => return Ok(()),
                 _ => {}
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     anyhow::bail!("no node takes {method} {path}")
 }
@@ -61,23 +61,26 @@ async fn change(case: &Case<'_>, method: &Method, path: &str, body: Option<&Valu
 /// long.
 ///
 /// An unresponsive node is skipped, because it serves no requests.
-async fn until_it_serves(case: &Case<'_>, node: &Node, name: &str, wanted: Option<&str>, changed_us: u64) {
+async fn wait_for_route(case: &Injection<'_>, node: &Node, name: &str, wanted: Option<&str>, changed_us: u64) {
     let path = format!("/routes/{name}");
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS_MAX {
         let asked_us = clock::boot_us();
-        let Ok((200, route)) = case.scene.db.admin().ask(node, Method::GET, &path, None).await else { return };
+        let Ok((200, route)) = case.scene.db.admin().request(node, Method::GET, &path, None).await else { return };
         let serves = route["targets"][0]["upstream_model"].as_str();
         if serves == wanted {
             return;
         }
         let late = Duration::from_micros(asked_us.saturating_sub(changed_us));
-        if late > IN_FORCE_WITHIN {
+        if late > APPLY_DEADLINE {
             let shown = |model: Option<&str>| model.map_or(Value::Null, Value::from);
             let serves = shown(serves);
             let wanted = shown(wanted);
-            case.broken(format!("node {} serves {name} by {serves}, not {wanted}, {late:?} after the change", node.id));
+            case.record_violation(format!(
+                "node {} serves {name} by {serves}, not {wanted}, {late:?} after the change",
+                node.id
+            ));
             return;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

@@ -4,13 +4,13 @@
 //! The lost nodes nevertheless come back with their old disks, and must exit on their own. They are then wiped and
 //! added with new IDs.
 
-use super::super::membership::{fence, needs_three, take_in};
-use super::super::{Case, Needs, Nemesis, Victim};
-use super::end;
+use super::super::membership::{add_voter, fence, needs_three_nodes};
+use super::super::{Injection, Nemesis, Requirement, Victim};
+use super::shut_down;
 use crate::clock;
 use crate::db::Node;
-use crate::history::{RECOVER as RECOVER_NAME, What};
-use crate::rng::Chance;
+use crate::history::{EventKind, RECOVER as RECOVER_NAME};
+use crate::rng::Rng;
 use anyhow::{Context, ensure};
 use reqwest::Method;
 use serde_json::Value;
@@ -20,49 +20,49 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// The log messages of a node that exits because its cluster was replaced, in this release and in older releases.
-const SAYS: [&str; 2] = ["was replaced by cluster", "is over: it went on as cluster"];
+const REPLACED_MESSAGES: [&str; 2] = ["was replaced by cluster", "is over: it went on as cluster"];
 /// The exit timeout, which is longer than any startup. The checker decides whether the node exited soon enough.
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
-const LOOK: Duration = Duration::from_millis(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of polls while waiting for the survivors to catch up.
-const LOOKS: u32 = 500;
+const POLLS_MAX: u32 = 500;
 
 /// The nemesis that recovers the cluster from one node's data.
 pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     name: RECOVER_NAME,
     about: "a majority is killed for good, a survivor recovered; the old nodes come back and end, then come in as new ones",
-    cannot: needs_three,
-    needs: Needs::Nothing,
+    cannot: needs_three_nodes,
+    needs: Requirement::Nothing,
     strike: |case, chance| {
         Box::pin(async move {
             let nodes = &case.scene.db.nodes;
-            let mut lost = nodes.iter().map(|node| case.victim_named(node)).collect::<anyhow::Result<Vec<_>>>()?;
+            let mut lost = nodes.iter().map(|node| case.claim_node(node)).collect::<anyhow::Result<Vec<_>>>()?;
             chance.shuffle(&mut lost);
             let mut survivors = lost.split_off(nodes.len() / 2 + 1);
-            let looks = follow(case, &survivors).await?;
+            let looks = sample_commit_index(case, &survivors).await?;
             for node in &lost {
                 node.kill().await?;
             }
             tokio::time::sleep(chance.millis(0, 5_000)).await;
             for node in &survivors {
-                end(node).await?;
+                shut_down(node).await?;
             }
-            let survivor = survivors.swap_remove(furthest(case, &survivors).await?);
+            let survivor = survivors.swap_remove(freshest_survivor(case, &survivors).await?);
             lost.extend(survivors);
             let made = recover(case, &survivor, &["--apply", "--yes"]).await?;
             let index = made["index"].as_u64().with_context(|| format!("no index in {made}"))?;
             let sure = looks.iter().rev().find(|(_, committed)| *committed <= index);
             let (sure_us, _) = sure.context("the survivor lacks what it had")?;
             let ids: Vec<u64> = lost.iter().map(|node| node.id).collect();
-            case.scene.recorder.note(What::Recovered { sure_us: *sure_us, lost: ids.clone() });
+            case.scene.recorder.record(EventKind::Recovered { sure_us: *sure_us, lost: ids.clone() });
             survivor.start().await?;
-            case.struck(&ids, format!("node {} went on alone as cluster {}", survivor.id, made["cluster_id"]));
-            return_old(case, chance, &lost, &survivor).await?;
+            case.record_effect(&ids, format!("node {} went on alone as cluster {}", survivor.id, made["cluster_id"]));
+            restart_lost_nodes(case, chance, &lost, &survivor).await?;
             for node in &lost {
                 fence(case, node.member()).await?;
                 node.lose_data()?;
-                case.scene.recorder.note(What::Rejoined { node: node.id });
-                take_in(case, node).await?;
+                case.scene.recorder.record(EventKind::Rejoined { node: node.id });
+                add_voter(case, node).await?;
             }
             Ok(())
         })
@@ -71,15 +71,15 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
 
 /// Polls the commit index until every survivor has applied the first sampled index. Returns each sample with the time
 /// just before it was taken.
-async fn follow(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
+async fn sample_commit_index(case: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
     let db = &case.scene.db;
     let admin = db.admin();
     let index = async |node: &Node, field: &str| -> anyhow::Result<u64> {
-        let (_, status) = admin.ask(node, Method::GET, "/cluster", None).await?;
+        let (_, status) = admin.request(node, Method::GET, "/cluster", None).await?;
         status[field].as_u64().with_context(|| format!("no {field} in {status}"))
     };
     let mut looks: Vec<(u64, u64)> = Vec::new();
-    for _ in 0..LOOKS {
+    for _ in 0..POLLS_MAX {
         let at_us = clock::boot_us();
         let leader = db.leader().await.context("no leader is known")?;
         looks.push((at_us, index(db.node(leader)?, "committed_index").await?));
@@ -90,13 +90,13 @@ async fn follow(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u6
         if looks[0].1 <= have {
             return Ok(looks);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     anyhow::bail!("the survivors do not catch up")
 }
 
 /// Returns the position of the survivor with the most recent log.
-async fn furthest(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<usize> {
+async fn freshest_survivor(case: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<usize> {
     let mut ends = Vec::new();
     for (place, node) in survivors.iter().enumerate() {
         let plan = recover(case, node, &[]).await?;
@@ -106,16 +106,21 @@ async fn furthest(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<usize
     ends.into_iter().max().map(|(.., place)| place).context("nobody survived")
 }
 
-async fn recover(case: &Case<'_>, node: &Node, more: &[&str]) -> anyhow::Result<Value> {
+async fn recover(case: &Injection<'_>, node: &Node, more: &[&str]) -> anyhow::Result<Value> {
     let file = node.file();
     let file = file.to_str().context("the run's folder has no plain name")?;
     let words = [&["cluster", "recover", "--config", file], more].concat();
-    case.scene.db.command(Some(node.id), &words).await?.done()
+    case.scene.db.command(Some(node.id), &words).await?.json()
 }
 
 /// Starts the lost nodes on their old disks and waits until they have exited. Half of the time, they are cut off from
 /// the survivor and can reach only the database.
-async fn return_old(case: &Case<'_>, chance: &mut Chance, lost: &[Victim], survivor: &Node) -> anyhow::Result<()> {
+async fn restart_lost_nodes(
+    case: &Injection<'_>,
+    chance: &mut Rng,
+    lost: &[Victim],
+    survivor: &Node,
+) -> anyhow::Result<()> {
     let fabric = &case.scene.db.fabric;
     if chance.one_in(2) {
         let ids: Vec<u64> = lost.iter().map(|node| node.id).collect();
@@ -124,22 +129,22 @@ async fn return_old(case: &Case<'_>, chance: &mut Chance, lost: &[Victim], survi
     }
     let mut returning = JoinSet::new();
     for node in lost {
-        returning.spawn(return_one(case.scene.db.node(node.id)?.clone()));
+        returning.spawn(restart_lost_node(case.scene.db.node(node.id)?.clone()));
     }
     while let Some(returned) = returning.join_next().await {
-        let Returned { node, times, said } = returned??;
+        let RestartOutcome { node, times, said } = returned??;
         let (Some((reached_us, ended_us)), true) = (times, said) else {
             let what = if times.is_some() { "ended, and did not say why" } else { "does not end" };
-            case.broken(format!("node {node} of the old cluster {what}"));
+            case.record_violation(format!("node {node} of the old cluster {what}"));
             continue;
         };
-        case.scene.recorder.note(What::Returned { node, reached_us, ended_us });
+        case.scene.recorder.record(EventKind::Returned { node, reached_us, ended_us });
     }
-    fabric.mend().await
+    fabric.heal().await
 }
 
 /// The result of restarting a node of a replaced cluster.
-struct Returned {
+struct RestartOutcome {
     node: u64,
     /// The times at which the node became reachable and exited, or `None` if it did not exit.
     times: Option<(u64, u64)>,
@@ -147,17 +152,17 @@ struct Returned {
     said: bool,
 }
 
-async fn return_one(node: Arc<Node>) -> anyhow::Result<Returned> {
-    let mentions = || SAYS.iter().map(|words| node.log().matches(words).count()).sum::<usize>();
+async fn restart_lost_node(node: Arc<Node>) -> anyhow::Result<RestartOutcome> {
+    let mentions = || REPLACED_MESSAGES.iter().map(|words| node.log().matches(words).count()).sum::<usize>();
     let before = mentions();
-    node.begin().await?;
+    node.spawn().await?;
     let listens = async {
         while TcpStream::connect(node.http).await.is_err() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         clock::boot_us()
     };
-    let exit = node.wait_exit(ENDS_WITHIN);
+    let exit = node.wait_exit(EXIT_TIMEOUT);
     tokio::pin!(exit, listens);
     let (reached_us, exit) = tokio::select! {
         exit = &mut exit => (None, exit),
@@ -168,5 +173,5 @@ async fn return_one(node: Arc<Node>) -> anyhow::Result<Returned> {
     if times.is_none() {
         node.kill().await?;
     }
-    Ok(Returned { node: node.id, times, said: mentions() > before })
+    Ok(RestartOutcome { node: node.id, times, said: mentions() > before })
 }

@@ -1,8 +1,8 @@
 //! A nemesis that rotates a key twice. The first rotation has an overlap in which both secrets work. The second has no
 //! overlap, so only the newest secret works.
 
-use super::super::{Case, Needs, Nemesis, always};
-use super::ask;
+use super::super::{Injection, Nemesis, Requirement, never_skip};
+use super::send_chat;
 use crate::client::ChatClient;
 use crate::clock;
 use crate::db::Node;
@@ -14,18 +14,18 @@ use std::time::Duration;
 
 const OVERLAP_S: u64 = 3_600;
 /// The time within which every node must reject an expired secret. This is the same bound as for a revocation.
-const HEARD_WITHIN: Duration = Duration::from_secs(2);
-const REFUSED: &str = "401 invalid_api_key";
+const PROPAGATION_DELAY: Duration = Duration::from_secs(2);
+const INVALID_KEY: &str = "401 invalid_api_key";
 /// The number of attempts for a node that has a fault.
-const TRIES: u32 = 50;
-const AGAIN: Duration = Duration::from_millis(200);
+const ATTEMPTS_MAX: u32 = 50;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The nemesis that rotates a key under load.
 pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
     name: "rotation",
     about: "a key gets a new secret with an overlap, then one without; every node is asked with each secret",
-    cannot: always,
-    needs: Needs::Pool,
+    cannot: never_skip,
+    needs: Requirement::Pool,
     strike: |case, _| {
         Box::pin(async move {
             let name = format!("rotated-{}", case.fault);
@@ -34,44 +34,50 @@ pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
             let second = rotate(case, &first.id, OVERLAP_S).await?;
             for node in &case.scene.db.nodes {
                 for (which, secret) in [("old", &first.key), ("new", &second)] {
-                    if !serves(case, &http, node, (&name, secret)).await? {
-                        case.broken(format!("node {} refuses the {which} secret within the overlap", node.id));
+                    if !accepts_secret(case, &http, node, (&name, secret)).await? {
+                        case.record_violation(format!(
+                            "node {} refuses the {which} secret within the overlap",
+                            node.id
+                        ));
                     }
                 }
             }
             let third = rotate(case, &first.id, 0).await?;
             let rotated_us = clock::boot_us();
             for node in &case.scene.db.nodes {
-                if !serves(case, &http, node, (&name, &third)).await? {
-                    case.broken(format!("node {} refuses the newest secret", node.id));
+                if !accepts_secret(case, &http, node, (&name, &third)).await? {
+                    case.record_violation(format!("node {} refuses the newest secret", node.id));
                 }
                 for (which, secret) in [("first", &first.key), ("second", &second)] {
                     let mut began_us = clock::boot_us();
-                    while serves(case, &http, node, (&name, secret)).await? {
+                    while accepts_secret(case, &http, node, (&name, secret)).await? {
                         let late = Duration::from_micros(began_us.saturating_sub(rotated_us));
-                        if late > HEARD_WITHIN {
-                            case.broken(format!("node {} serves the {which} secret {late:?} after its end", node.id));
+                        if late > PROPAGATION_DELAY {
+                            case.record_violation(format!(
+                                "node {} serves the {which} secret {late:?} after its end",
+                                node.id
+                            ));
                             break;
                         }
-                        tokio::time::sleep(AGAIN).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                         began_us = clock::boot_us();
                     }
                 }
             }
-            case.struck(&[], format!("{name} has its third secret"));
+            case.record_effect(&[], format!("{name} has its third secret"));
             Ok(())
         })
     },
 };
 
 /// Rotates a key through the first node that accepts the request, and returns the new secret.
-async fn rotate(case: &Case<'_>, id: &str, overlap_s: u64) -> anyhow::Result<String> {
+async fn rotate(case: &Injection<'_>, id: &str, overlap_s: u64) -> anyhow::Result<String> {
     let db = &case.scene.db;
     let path = format!("/keys/{id}/rotate");
     let body = json!({"overlap_s": overlap_s});
     for node in &db.nodes {
         // A rotation with an unknown outcome leaves an unknown secret, which the next rotation also expires.
-        if let Ok((200, reply)) = db.admin().ask(node, Method::POST, &path, Some(&body)).await {
+        if let Ok((200, reply)) = db.admin().request(node, Method::POST, &path, Some(&body)).await {
             return Ok(reply["key"].as_str().with_context(|| format!("no key in {reply}"))?.to_owned());
         }
     }
@@ -79,12 +85,17 @@ async fn rotate(case: &Case<'_>, id: &str, overlap_s: u64) -> anyhow::Result<Str
 }
 
 /// Returns whether a node accepts a secret. Retries if the node fails for another reason.
-async fn serves(case: &Case<'_>, http: &ChatClient, node: &Node, key: (&str, &str)) -> anyhow::Result<bool> {
-    for _ in 0..TRIES {
-        match ask(case, http, node, key).await {
+async fn accepts_secret(
+    case: &Injection<'_>,
+    http: &ChatClient,
+    node: &Node,
+    key: (&str, &str),
+) -> anyhow::Result<bool> {
+    for _ in 0..ATTEMPTS_MAX {
+        match send_chat(case, http, node, key).await {
             Outcome::Ok(_) => return Ok(true),
-            Outcome::Fail(why) if why == REFUSED => return Ok(false),
-            Outcome::Fail(_) | Outcome::Unknown(_) => tokio::time::sleep(AGAIN).await,
+            Outcome::Fail(why) if why == INVALID_KEY => return Ok(false),
+            Outcome::Fail(_) | Outcome::Unknown(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
     anyhow::bail!("node {} says neither yes nor no to a key", node.id)

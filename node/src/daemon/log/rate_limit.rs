@@ -21,17 +21,17 @@ const WARNINGS_MAX: u32 = 60;
 const WINDOW_US: u64 = 60_000_000;
 
 /// The noisy log targets whose lines are counted.
-const LOUD: [&str; 2] = ["openraft", "raft"];
+const NOISY_TARGETS: [&str; 2] = ["openraft", "raft"];
 
 /// A noisy module that logs every time a store alternates between failing and responding.
-const LOUD_PLACE: &str = "store::identity::breaker";
+const NOISY_MODULE: &str = "store::identity::breaker";
 
 /// The number of lines logged in the current window, by call site.
 #[derive(Debug, Default)]
-pub(super) struct Flood(Mutex<HashMap<Identifier, (u64, u32)>>);
+pub(super) struct LogRateLimiter(Mutex<HashMap<Identifier, (u64, u32)>>);
 
-impl Flood {
-    fn lets_pass(&self, place: Identifier, most: u32, now_us: u64) -> bool {
+impl LogRateLimiter {
+    fn allow(&self, place: Identifier, most: u32, now_us: u64) -> bool {
         let mut places = self.0.lock();
         let (window, lines) = places.entry(place).or_default();
         if *window != now_us / WINDOW_US {
@@ -42,16 +42,16 @@ impl Flood {
     }
 }
 
-impl<S: Subscriber> Layer<S> for Flood {
+impl<S: Subscriber> Layer<S> for LogRateLimiter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let about = event.metadata();
         let name = about.target().split("::").next().unwrap_or_default();
         let most = match about.level() {
-            _ if LOUD.contains(&name) || about.target() == LOUD_PLACE => LINES_MAX,
+            _ if NOISY_TARGETS.contains(&name) || about.target() == NOISY_MODULE => LINES_MAX,
             level if *level <= Level::WARN => WARNINGS_MAX,
             _ => return true,
         };
-        self.lets_pass(about.callsite(), most, boot_us())
+        self.allow(about.callsite(), most, boot_us())
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
     fn each_consensus_call_site_has_its_own_log_limit() {
         let text = Text::default();
         let of_test = text.clone();
-        let lines = tracing_subscriber::registry().with(Flood::default());
+        let lines = tracing_subscriber::registry().with(LogRateLimiter::default());
         let lines = lines.with(fmt::layer().with_writer(move || of_test.clone()).with_ansi(false));
         tracing::subscriber::with_default(lines, || {
             for _ in 0..100 {
@@ -104,8 +104,8 @@ mod tests {
     fn logging_resumes_in_the_next_window() {
         tracing::subscriber::with_default(tracing_subscriber::registry(), || {
             let place = tracing::info_span!("place").metadata().map(|about| about.callsite()).unwrap();
-            let flood = Flood::default();
-            let passed = |now_us| (0..100).filter(|_| flood.lets_pass(place.clone(), LINES_MAX, now_us)).count();
+            let flood = LogRateLimiter::default();
+            let passed = |now_us| (0..100).filter(|_| flood.allow(place.clone(), LINES_MAX, now_us)).count();
             assert_eq!((passed(0), passed(1), passed(WINDOW_US)), (10, 0, 10));
         });
     }

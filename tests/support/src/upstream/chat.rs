@@ -1,6 +1,6 @@
 //! Parses OpenAI chat completion requests and serializes their responses.
 
-use super::formats::{self, Form, Said};
+use super::formats::{self, ApiFormat, ResponseContent};
 use super::script::{Reply, Usage};
 use super::wire::Request;
 use serde::Deserialize;
@@ -10,7 +10,7 @@ use std::borrow::Cow;
 
 /// The request fields that determine the response.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Ask<'a> {
+pub(crate) struct ChatParams<'a> {
     #[serde(borrow, default)]
     pub(crate) model: Cow<'a, str>,
     #[serde(default)]
@@ -50,7 +50,7 @@ struct Metadata {
     bench_output_tokens: Option<String>,
 }
 
-impl Ask<'_> {
+impl ChatParams<'_> {
     /// Returns the request's output token limit.
     pub(crate) fn cap(&self) -> Option<u64> {
         let gemini = self.generation.as_ref().and_then(|generation| generation.max_output_tokens);
@@ -62,14 +62,14 @@ const DEFAULT_OUTPUT: u64 = 16;
 const WORD: &str = "word ";
 
 /// Removes duplicate keys from a JSON body. The last value wins, as in most parsers.
-pub(crate) fn without_repeats(body: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn dedup_keys(body: &[u8]) -> Option<Vec<u8>> {
     let once: Value = serde_json::from_slice(body).ok()?;
     serde_json::to_vec(&once).ok()
 }
 
 /// A response before serialization.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct MockCompletion {
     seq: u64,
     model: String,
     choices: u64,
@@ -80,14 +80,14 @@ pub(crate) struct Answer {
     usage: Option<Value>,
     include_usage: bool,
     per_chunk: u64,
-    form: Form,
+    form: ApiFormat,
     tools: Vec<(String, String, String)>,
 }
 
-impl Answer {
-    pub(crate) fn new(seq: u64, request: &Request, ask: &Ask<'_>, reply: &Reply) -> Self {
+impl MockCompletion {
+    pub(crate) fn new(seq: u64, request: &Request, ask: &ChatParams<'_>, reply: &Reply) -> Self {
         let cap = ask.cap();
-        let wished = wished(request, ask).or(reply.output_tokens).or(cap).unwrap_or(DEFAULT_OUTPUT);
+        let wished = requested_tokens(request, ask).or(reply.output_tokens).or(cap).unwrap_or(DEFAULT_OUTPUT);
         let output = wished.min(cap.unwrap_or(u64::MAX));
         let choices = ask.n.unwrap_or(1).clamp(1, 128);
         let prompt =
@@ -108,18 +108,18 @@ impl Answer {
             usage: usage(&reply.usage, prompt, output * choices),
             include_usage: ask.stream_options.as_ref().and_then(|o| o.include_usage).unwrap_or(false),
             per_chunk: reply.tokens_per_chunk.max(1),
-            form: Form::of(&request.path),
+            form: ApiFormat::from_path(&request.path),
             tools: reply.tools.clone(),
         }
     }
 
     /// Returns whether the response includes usage. Only OpenAI chat streams omit it, unless the client requests it.
-    pub(crate) fn tells_usage(&self, stream: bool) -> bool {
-        !stream || self.include_usage || self.form != Form::Openai
+    pub(crate) fn includes_usage(&self, stream: bool) -> bool {
+        !stream || self.include_usage || self.form != ApiFormat::Openai
     }
 
     /// Returns the reported input and output token counts, if they are numbers.
-    pub(crate) fn reported(&self) -> (Option<i64>, Option<i64>) {
+    pub(crate) fn reported_tokens(&self) -> (Option<i64>, Option<i64>) {
         let field = |name: &str| self.usage.as_ref().and_then(|usage| usage.get(name)).and_then(Value::as_i64);
         (field("prompt_tokens"), field("completion_tokens"))
     }
@@ -146,8 +146,8 @@ impl Answer {
 
     /// Returns the body of a non-streaming response.
     pub(crate) fn body(&self) -> Vec<u8> {
-        if self.form != Form::Openai {
-            return formats::body(self.form, &self.said()).into_bytes();
+        if self.form != ApiFormat::Openai {
+            return formats::body(self.form, &self.response_content()).into_bytes();
         }
         let content = match &self.text {
             Some(text) => serde_json::to_string(text).expect("a string is JSON"),
@@ -177,9 +177,9 @@ impl Answer {
     }
 
     /// Returns the events that open a stream.
-    pub(crate) fn opening(&self) -> Vec<String> {
-        if self.form != Form::Openai {
-            return formats::opening(self.form, &self.said());
+    pub(crate) fn opening_events(&self) -> Vec<String> {
+        if self.form != ApiFormat::Openai {
+            return formats::opening_events(self.form, &self.response_content());
         }
         self.per_choice(r#"{"role":"assistant","content":""}"#, "null")
     }
@@ -190,16 +190,16 @@ impl Answer {
             Some(text) => serde_json::to_string(text).expect("a string is JSON"),
             None => format!("\"{}\"", self.words(self.tokens_in(index) / self.choices)),
         };
-        if self.form != Form::Openai {
-            return formats::content(self.form, &self.said(), index, &content);
+        if self.form != ApiFormat::Openai {
+            return formats::content(self.form, &self.response_content(), index, &content);
         }
         self.per_choice(&format!(r#"{{"content":{content}}}"#), "null")
     }
 
     /// Returns the events that follow the content, including the finish reason and any requested usage.
-    pub(crate) fn closing(&self) -> Vec<String> {
-        if self.form != Form::Openai {
-            return formats::closing(self.form, &self.said(), self.chunks());
+    pub(crate) fn closing_events(&self) -> Vec<String> {
+        if self.form != ApiFormat::Openai {
+            return formats::closing_events(self.form, &self.response_content(), self.chunks());
         }
         let mut events = Vec::new();
         for (index, (id, name, arguments)) in self.tools.iter().enumerate() {
@@ -222,11 +222,11 @@ impl Answer {
 
     /// Returns whether streams in this API format end with a `[DONE]` marker.
     pub(crate) fn has_done(&self) -> bool {
-        self.form == Form::Openai
+        self.form == ApiFormat::Openai
     }
 
-    fn said(&self) -> Said<'_> {
-        Said {
+    fn response_content(&self) -> ResponseContent<'_> {
+        ResponseContent {
             id: self.seq,
             model: &self.model,
             text: self.text.clone().unwrap_or_else(|| self.words(self.output)),
@@ -266,9 +266,9 @@ impl Answer {
 }
 
 /// Returns an error body in the API format of the route `path`.
-pub(crate) fn error_of(path: &str, status: u16, message: &str) -> Vec<u8> {
-    match Form::of(path) {
-        Form::Openai | Form::Responses => error_body(status, message),
+pub(crate) fn error_for_path(path: &str, status: u16, message: &str) -> Vec<u8> {
+    match ApiFormat::from_path(path) {
+        ApiFormat::Openai | ApiFormat::Responses => error_body(status, message),
         form => formats::error(form, status, message).into_bytes(),
     }
 }
@@ -297,7 +297,7 @@ pub(crate) fn models_body(models: &[String]) -> Vec<u8> {
 /// Returns the number of output tokens that the request tells the mock to generate.
 ///
 /// The number comes from a header, or from a metadata field for gateways that drop the header.
-fn wished(request: &Request, ask: &Ask<'_>) -> Option<u64> {
+fn requested_tokens(request: &Request, ask: &ChatParams<'_>) -> Option<u64> {
     if let Some(tokens) = request.header("x-bench-output-tokens") {
         return tokens.parse().ok();
     }

@@ -12,10 +12,10 @@
 
 use super::script::Script;
 use super::wire::{self, Framing, Request};
-use super::{Shared, chat};
+use super::{UpstreamState, chat};
 
 /// Handles a control request and returns the complete HTTP response.
-pub(crate) fn answer(shared: &Shared, request: &Request) -> Vec<u8> {
+pub(crate) fn respond(shared: &UpstreamState, request: &Request) -> Vec<u8> {
     let path = request.path.trim_start_matches("/_control/");
     let parts: Vec<&str> = path.split('/').collect();
     match (request.method.as_str(), parts.as_slice()) {

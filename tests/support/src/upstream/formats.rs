@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 
 /// The API format of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum ApiFormat {
     Openai,
     Responses,
     Anthropic,
     Gemini,
 }
 
-impl Form {
-    pub(crate) fn of(path: &str) -> Self {
+impl ApiFormat {
+    pub(crate) fn from_path(path: &str) -> Self {
         let path = path.split('?').next().unwrap_or_default();
         if path.ends_with("/messages") {
             Self::Anthropic
@@ -29,13 +29,13 @@ impl Form {
 }
 
 /// Extracts the model name from a Gemini request path.
-pub(crate) fn model_in(path: &str) -> Option<&str> {
+pub(crate) fn model_from_path(path: &str) -> Option<&str> {
     let (before, _) = path.split('?').next()?.rsplit_once(':')?;
     before.split_once("/models/").map(|(_, model)| model)
 }
 
 /// The content of a response, independent of its API format.
-pub(crate) struct Said<'a> {
+pub(crate) struct ResponseContent<'a> {
     pub(crate) id: u64,
     /// The model name, encoded as a JSON string.
     pub(crate) model: &'a str,
@@ -47,7 +47,7 @@ pub(crate) struct Said<'a> {
     pub(crate) usage: Option<&'a Value>,
 }
 
-impl Said<'_> {
+impl ResponseContent<'_> {
     pub(super) fn model(&self) -> Value {
         serde_json::from_str(self.model).expect("the model is JSON")
     }
@@ -89,18 +89,18 @@ impl Said<'_> {
     }
 }
 
-fn parsed(arguments: &str) -> Value {
+fn parse_arguments(arguments: &str) -> Value {
     serde_json::from_str(arguments).expect("a script's arguments are JSON")
 }
 
 /// Returns the body of a non-streaming response.
-pub(crate) fn body(form: Form, said: &Said<'_>) -> String {
+pub(crate) fn body(form: ApiFormat, said: &ResponseContent<'_>) -> String {
     match form {
-        Form::Responses => responses::body(said),
-        Form::Anthropic => {
+        ApiFormat::Responses => responses::body(said),
+        ApiFormat::Anthropic => {
             let mut content = vec![json!({"type": "text", "text": said.text})];
             content.extend(said.calls().map(|(_, id, name, arguments)| {
-                json!({"type": "tool_use", "id": id, "name": name, "input": parsed(arguments)})
+                json!({"type": "tool_use", "id": id, "name": name, "input": parse_arguments(arguments)})
             }));
             json!({"id": format!("msg_{}", said.id), "type": "message", "role": "assistant", "model": said.model(),
                 "content": content, "stop_reason": said.stop_reason(), "stop_sequence": null, "usage": said.anthropic_usage()})
@@ -110,14 +110,14 @@ pub(crate) fn body(form: Form, said: &Said<'_>) -> String {
     }
 }
 
-fn gemini(said: &Said<'_>, text: &str, is_last: bool) -> Value {
+fn gemini(said: &ResponseContent<'_>, text: &str, is_last: bool) -> Value {
     let mut parts = vec![json!({"text": text})];
     if !is_last {
         return json!({"candidates": [{"content": {"role": "model", "parts": parts}, "index": 0}]});
     }
     parts.extend(
         said.calls().map(
-            |(_, id, name, arguments)| json!({"functionCall": {"id": id, "name": name, "args": parsed(arguments)}}),
+            |(_, id, name, arguments)| json!({"functionCall": {"id": id, "name": name, "args": parse_arguments(arguments)}}),
         ),
     );
     json!({"candidates": [{"content": {"role": "model", "parts": parts}, "finishReason": said.finish_reason(), "index": 0}],
@@ -129,10 +129,10 @@ fn event(value: Value) -> String {
 }
 
 /// Returns the events that open a stream.
-pub(crate) fn opening(form: Form, said: &Said<'_>) -> Vec<String> {
+pub(crate) fn opening_events(form: ApiFormat, said: &ResponseContent<'_>) -> Vec<String> {
     match form {
-        Form::Gemini => return Vec::new(),
-        Form::Responses => return responses::opening(said),
+        ApiFormat::Gemini => return Vec::new(),
+        ApiFormat::Responses => return responses::opening_events(said),
         _ => {}
     }
     let mut usage = said.anthropic_usage();
@@ -149,11 +149,11 @@ pub(crate) fn opening(form: Form, said: &Said<'_>) -> Vec<String> {
 }
 
 /// Returns the events for text chunk `index`. `text` must already be encoded as JSON.
-pub(crate) fn content(form: Form, said: &Said<'_>, index: u64, text: &str) -> Vec<String> {
+pub(crate) fn content(form: ApiFormat, said: &ResponseContent<'_>, index: u64, text: &str) -> Vec<String> {
     let text: Value = serde_json::from_str(text).expect("a text is JSON");
     match form {
-        Form::Responses => vec![responses::content(said, index, &text)],
-        Form::Anthropic => {
+        ApiFormat::Responses => vec![responses::content(said, index, &text)],
+        ApiFormat::Anthropic => {
             let delta = json!({"type": "text_delta", "text": text});
             vec![event(json!({"type": "content_block_delta", "index": 0, "delta": delta}))]
         }
@@ -164,10 +164,10 @@ pub(crate) fn content(form: Form, said: &Said<'_>, index: u64, text: &str) -> Ve
 }
 
 /// Returns the events that close a stream after `pieces` text chunks.
-pub(crate) fn closing(form: Form, said: &Said<'_>, pieces: u64) -> Vec<String> {
+pub(crate) fn closing_events(form: ApiFormat, said: &ResponseContent<'_>, pieces: u64) -> Vec<String> {
     match form {
-        Form::Gemini => return vec![gemini(said, "", true).to_string()],
-        Form::Responses => return responses::closing(said, pieces),
+        ApiFormat::Gemini => return vec![gemini(said, "", true).to_string()],
+        ApiFormat::Responses => return responses::closing_events(said, pieces),
         _ => {}
     }
     let mut events = vec![event(json!({"type": "content_block_stop", "index": 0}))];
@@ -190,8 +190,8 @@ pub(crate) fn closing(form: Form, said: &Said<'_>, pieces: u64) -> Vec<String> {
 }
 
 /// Returns an error body in the given API format.
-pub(crate) fn error(form: Form, status: u16, message: &str) -> String {
-    if form == Form::Anthropic {
+pub(crate) fn error(form: ApiFormat, status: u16, message: &str) -> String {
+    if form == ApiFormat::Anthropic {
         let kind = match status {
             429 => "rate_limit_error",
             400..=499 => "invalid_request_error",

@@ -15,11 +15,11 @@ mod responses;
 mod script;
 mod wire;
 
-pub use rate_limits::Allowance;
+pub use rate_limits::ProviderLimits;
 pub use record::{Call, ModelStats, Stats};
-pub use script::{Act, Reply, Rule, Script, Usage};
+pub use script::{Reply, ReplyAction, Rule, Script, Usage};
 
-use playback::After;
+use playback::ConnAction;
 use rate_limits::Buckets;
 use record::Recorder;
 use std::borrow::Cow;
@@ -31,9 +31,9 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
-use wire::{Conn, Gone, Request};
+use wire::{Conn, DisconnectError, Request};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Options for starting an [`Upstream`].
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ pub struct Options {
 #[derive(Debug)]
 pub struct Upstream {
     addr: SocketAddr,
-    shared: Arc<Shared>,
+    shared: Arc<UpstreamState>,
     server: JoinHandle<()>,
 }
 
@@ -74,9 +74,9 @@ impl Upstream {
         socket.bind(listen)?;
         let listener = socket.listen(16 * 1024)?;
         let addr = listener.local_addr()?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(UpstreamState {
             recorder: Arc::new(Recorder::new(options.lean)),
-            script: RwLock::new(Arc::new(Playbook::new(options.script))),
+            script: RwLock::new(Arc::new(ActiveScript::new(options.script))),
             gates: Gates::default(),
         });
         let server = tokio::spawn(accept(listener, Arc::clone(&shared)));
@@ -150,24 +150,24 @@ impl Upstream {
                 changed.await;
             }
         };
-        match tokio::time::timeout(PATIENCE, waiting).await {
+        match tokio::time::timeout(WAIT_TIMEOUT, waiting).await {
             Ok(stats) => stats,
             Err(_) => panic!("the upstream never saw: {what}; it saw {:?}", self.stats()),
         }
     }
 
     /// Waits until at least `count` requests have arrived.
-    pub async fn arrived(&self, count: u64) -> Stats {
+    pub async fn wait_arrived(&self, count: u64) -> Stats {
         self.wait_until(&format!("{count} arrivals"), |stats| stats.requests >= count).await
     }
 
     /// Waits until at least `count` requests have ended.
-    pub async fn ended(&self, count: u64) -> Stats {
+    pub async fn wait_ended(&self, count: u64) -> Stats {
         self.wait_until(&format!("{count} ends"), |stats| stats.ended >= count).await
     }
 
     /// Waits until exactly `count` requests are in flight.
-    pub async fn in_flight(&self, count: u64) -> Stats {
+    pub async fn wait_in_flight(&self, count: u64) -> Stats {
         self.wait_until(&format!("{count} in flight"), |stats| stats.in_flight == count).await
     }
 
@@ -185,31 +185,31 @@ impl Drop for Upstream {
 }
 
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct UpstreamState {
     pub(crate) recorder: Arc<Recorder>,
-    script: RwLock<Arc<Playbook>>,
+    script: RwLock<Arc<ActiveScript>>,
     pub(crate) gates: Gates,
 }
 
-impl Shared {
+impl UpstreamState {
     pub(crate) fn set(&self, script: Script) {
-        *self.script.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Playbook::new(script));
+        *self.script.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(ActiveScript::new(script));
     }
 
-    fn playbook(&self) -> Arc<Playbook> {
+    fn active_script(&self) -> Arc<ActiveScript> {
         Arc::clone(&self.script.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 /// A script, with the number of remaining uses of each rule.
 #[derive(Debug)]
-struct Playbook {
+struct ActiveScript {
     script: Script,
     left: Mutex<Vec<u64>>,
     allowance: Option<Buckets>,
 }
 
-impl Playbook {
+impl ActiveScript {
     fn new(script: Script) -> Self {
         let left = script.rules.iter().map(|rule| rule.times.unwrap_or(u64::MAX)).collect();
         let allowance = script.allowance.map(Buckets::new);
@@ -256,14 +256,14 @@ impl Gates {
     }
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>) {
+async fn accept(listener: TcpListener, shared: Arc<UpstreamState>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    shared.recorder.connected();
-                    connections.spawn(converse(Conn::new(stream), Arc::clone(&shared)));
+                    shared.recorder.count_connection();
+                    connections.spawn(serve_connection(Conn::new(stream), Arc::clone(&shared)));
                 }
                 // The process may be out of file descriptors, so retry after a short delay.
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -273,42 +273,46 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-async fn converse(mut conn: Conn, shared: Arc<Shared>) {
+async fn serve_connection(mut conn: Conn, shared: Arc<UpstreamState>) {
     while let Ok(Some(request)) = conn.read().await {
-        match answer(&mut conn, &shared, &request).await {
-            Ok(After::KeepOpen) if request.keep_alive => {}
-            Ok(_) | Err(Gone) => return,
+        match respond(&mut conn, &shared, &request).await {
+            Ok(ConnAction::KeepOpen) if request.keep_alive => {}
+            Ok(_) | Err(DisconnectError) => return,
         }
     }
 }
 
-async fn answer(conn: &mut Conn, shared: &Shared, request: &Request) -> Result<After, Gone> {
+async fn respond(conn: &mut Conn, shared: &UpstreamState, request: &Request) -> Result<ConnAction, DisconnectError> {
     let path = request.path.split('?').next().unwrap_or_default();
     let out = if path.starts_with("/_control/") {
-        control::answer(shared, request)
+        control::respond(shared, request)
     } else if request.method == "POST"
-        && (path.ends_with("/chat/completions") || formats::Form::of(path) != formats::Form::Openai)
+        && (path.ends_with("/chat/completions") || formats::ApiFormat::from_path(path) != formats::ApiFormat::Openai)
     {
-        return answer_chat(conn, shared, request).await;
+        return respond_to_chat(conn, shared, request).await;
     } else if request.method == "GET" && path.ends_with("/models") {
-        control::reply(200, chat::models_body(&shared.playbook().script.models))
+        control::reply(200, chat::models_body(&shared.active_script().script.models))
     } else {
         control::reply(404, chat::error_body(404, "no such route"))
     };
     conn.write(&out).await?;
-    Ok(After::KeepOpen)
+    Ok(ConnAction::KeepOpen)
 }
 
-async fn answer_chat(conn: &mut Conn, shared: &Shared, request: &Request) -> Result<After, Gone> {
+async fn respond_to_chat(
+    conn: &mut Conn,
+    shared: &UpstreamState,
+    request: &Request,
+) -> Result<ConnAction, DisconnectError> {
     let once;
-    let mut parsed: Result<chat::Ask<'_>, _> = serde_json::from_slice(&request.body);
+    let mut parsed: Result<chat::ChatParams<'_>, _> = serde_json::from_slice(&request.body);
     if parsed.is_err() {
-        once = chat::without_repeats(&request.body);
+        once = chat::dedup_keys(&request.body);
         if let Some(once) = &once {
             parsed = serde_json::from_slice(once);
         }
     }
-    if let (Ok(ask), Some(model)) = (&mut parsed, formats::model_in(&request.path)) {
+    if let (Ok(ask), Some(model)) = (&mut parsed, formats::model_from_path(&request.path)) {
         ask.model = model.to_owned().into();
         ask.stream = Some(request.path.contains(":stream"));
     }
@@ -323,8 +327,8 @@ async fn answer_chat(conn: &mut Conn, shared: &Shared, request: &Request) -> Res
         call.headers.clone_from(&request.headers);
         call.body = request.body.to_vec();
     }
-    let mut open = shared.recorder.arrive(call);
-    let playbook = shared.playbook();
+    let mut open = shared.recorder.record_arrival(call);
+    let playbook = shared.active_script();
     match parsed {
         Ok(ask) => {
             let mut reply = Cow::Borrowed(playbook.choose(request, &ask.model));
@@ -333,7 +337,7 @@ async fn answer_chat(conn: &mut Conn, shared: &Shared, request: &Request) -> Res
                 let reply = reply.to_mut();
                 reply.headers.extend(headers);
                 if !fits {
-                    reply.act = Act::Status { status: 429, body: None };
+                    reply.act = ReplyAction::Status { status: 429, body: None };
                 }
             }
             playback::play(conn, request, &ask, &reply, &shared.gates, &mut open).await
@@ -342,7 +346,7 @@ async fn answer_chat(conn: &mut Conn, shared: &Shared, request: &Request) -> Res
             open.said.status = 400;
             open.finish();
             conn.write(&control::reply(400, chat::error_body(400, &error.to_string()))).await?;
-            Ok(After::KeepOpen)
+            Ok(ConnAction::KeepOpen)
         }
     }
 }

@@ -1,17 +1,17 @@
 //! Executes one scripted [`Reply`] on a connection.
 
 use super::Gates;
-use super::chat::{self, Answer, Ask};
-use super::formats::Form;
-use super::record::Open;
-use super::script::{Act, Reply};
-use super::wire::{self, Conn, Framing, Gone, LAST_CHUNK, Request};
+use super::chat::{self, ChatParams, MockCompletion};
+use super::formats::ApiFormat;
+use super::record::CallGuard;
+use super::script::{Reply, ReplyAction};
+use super::wire::{self, Conn, DisconnectError, Framing, LAST_CHUNK, Request};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// The action to take on the connection after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum After {
+pub(crate) enum ConnAction {
     KeepOpen,
     Close,
 }
@@ -20,39 +20,42 @@ pub(crate) enum After {
 pub(crate) async fn play(
     conn: &mut Conn,
     request: &Request,
-    ask: &Ask<'_>,
+    ask: &ChatParams<'_>,
     reply: &Reply,
     gates: &Gates,
-    open: &mut Open,
-) -> Result<After, Gone> {
+    open: &mut CallGuard,
+) -> Result<ConnAction, DisconnectError> {
     if let Some(gate) = &reply.hold {
         let gate = gates.get(gate);
         // A closed semaphore represents an open gate, which lets all requests pass.
-        if let Ok(permit) = conn.during(gate.acquire()).await? {
+        if let Ok(permit) = conn.run_while_connected(gate.acquire()).await? {
             permit.forget();
         }
     }
     pause(conn, Instant::now() + Duration::from_millis(reply.head_delay_ms)).await?;
     match &reply.act {
-        Act::Status { status, body } => {
+        ReplyAction::Status { status, body } => {
             return play_status(conn, request, reply, *status, body.as_deref(), open).await;
         }
-        Act::Hang => return hang(conn).await,
-        Act::Close => {
+        ReplyAction::Hang => return hang(conn).await,
+        ReplyAction::Close => {
             open.finish();
-            return Ok(After::Close);
+            return Ok(ConnAction::Close);
         }
-        Act::Raw { bytes } => {
+        ReplyAction::Raw { bytes } => {
             open.finish();
             conn.write(bytes).await?;
-            return Ok(After::Close);
+            return Ok(ConnAction::Close);
         }
-        Act::Answer | Act::HangAfter { .. } | Act::CutAfter { .. } | Act::ErrorAfter { .. } => {}
+        ReplyAction::Answer
+        | ReplyAction::HangAfter { .. }
+        | ReplyAction::CutAfter { .. }
+        | ReplyAction::ErrorAfter { .. } => {}
     }
-    let answer = Answer::new(open.seq, request, ask, reply);
+    let answer = MockCompletion::new(open.seq, request, ask, reply);
     let stream = ask.stream.unwrap_or(false);
-    if answer.tells_usage(stream) && reply.act == Act::Answer {
-        (open.said.prompt_tokens, open.said.completion_tokens) = answer.reported();
+    if answer.includes_usage(stream) && reply.act == ReplyAction::Answer {
+        (open.said.prompt_tokens, open.said.completion_tokens) = answer.reported_tokens();
     }
     if stream {
         play_stream(conn, &request.path, reply, &answer, open).await
@@ -67,50 +70,57 @@ async fn play_status(
     reply: &Reply,
     status: u16,
     body: Option<&str>,
-    open: &mut Open,
-) -> Result<After, Gone> {
-    let body =
-        body.map_or_else(|| chat::error_of(&request.path, status, "scripted error"), |text| text.as_bytes().to_vec());
+    open: &mut CallGuard,
+) -> Result<ConnAction, DisconnectError> {
+    let body = body
+        .map_or_else(|| chat::error_for_path(&request.path, status, "scripted error"), |text| text.as_bytes().to_vec());
     let mut out = wire::head(status, "application/json", &reply.headers, &Framing::Length(body.len()));
     out.extend_from_slice(&body);
     open.said.status = status;
     open.finish();
     conn.write(&out).await?;
-    Ok(After::KeepOpen)
+    Ok(ConnAction::KeepOpen)
 }
 
-async fn play_plain(conn: &mut Conn, reply: &Reply, answer: &Answer, open: &mut Open) -> Result<After, Gone> {
+async fn play_plain(
+    conn: &mut Conn,
+    reply: &Reply,
+    answer: &MockCompletion,
+    open: &mut CallGuard,
+) -> Result<ConnAction, DisconnectError> {
     pause(conn, Instant::now() + Duration::from_millis(reply.spread_ms)).await?;
     let body = answer.body();
     let mut out = wire::head(200, "application/json", &reply.headers, &Framing::Length(body.len()));
     let head_len = out.len();
     out.extend_from_slice(&body);
     open.said.status = 200;
-    if reply.act == Act::Answer {
+    if reply.act == ReplyAction::Answer {
         open.said.emitted_tokens = answer.tokens();
         open.finish();
         conn.write(&out).await?;
-        return Ok(After::KeepOpen);
+        return Ok(ConnAction::KeepOpen);
     }
     conn.write(&out[..head_len + body.len() / 2]).await?;
-    break_off(conn, &reply.act, open).await
+    interrupt(conn, &reply.act, open).await
 }
 
 async fn play_stream(
     conn: &mut Conn,
     path: &str,
     reply: &Reply,
-    answer: &Answer,
-    open: &mut Open,
-) -> Result<After, Gone> {
+    answer: &MockCompletion,
+    open: &mut CallGuard,
+) -> Result<ConnAction, DisconnectError> {
     let mut writer = EventWriter::new(reply);
     writer.out = wire::head(200, "text/event-stream", &reply.headers, &Framing::Chunked);
     open.said.status = 200;
-    writer.events(&answer.opening());
+    writer.events(&answer.opening_events());
     writer.flush(conn).await?;
     let chunks = answer.chunks();
     let stop_at = match reply.act {
-        Act::HangAfter { chunks } | Act::CutAfter { chunks, .. } | Act::ErrorAfter { chunks } => chunks,
+        ReplyAction::HangAfter { chunks }
+        | ReplyAction::CutAfter { chunks, .. }
+        | ReplyAction::ErrorAfter { chunks } => chunks,
         _ => u64::MAX,
     };
     let started = Instant::now();
@@ -122,20 +132,20 @@ async fn play_stream(
         writer.flush(conn).await?;
     }
     match reply.act {
-        Act::Answer => {}
-        Act::ErrorAfter { .. } => {
-            let error = chat::error_of(path, 500, "scripted error in the stream");
+        ReplyAction::Answer => {}
+        ReplyAction::ErrorAfter { .. } => {
+            let error = chat::error_for_path(path, 500, "scripted error in the stream");
             let error = String::from_utf8_lossy(&error).into_owned();
-            let is_named = matches!(Form::of(path), Form::Anthropic | Form::Responses);
+            let is_named = matches!(ApiFormat::from_path(path), ApiFormat::Anthropic | ApiFormat::Responses);
             writer.events(&[if is_named { format!("event: error\ndata: {error}") } else { error }]);
             return finish_stream(conn, writer, open).await;
         }
         _ => {
             writer.flush_all(conn).await?;
-            return break_off(conn, &reply.act, open).await;
+            return interrupt(conn, &reply.act, open).await;
         }
     }
-    writer.events(&answer.closing());
+    writer.events(&answer.closing_events());
     writer.flush(conn).await?;
     if !reply.no_done && answer.has_done() {
         writer.events(&["[DONE]".to_owned()]);
@@ -143,36 +153,40 @@ async fn play_stream(
     finish_stream(conn, writer, open).await
 }
 
-async fn finish_stream(conn: &mut Conn, mut writer: EventWriter, open: &mut Open) -> Result<After, Gone> {
+async fn finish_stream(
+    conn: &mut Conn,
+    mut writer: EventWriter,
+    open: &mut CallGuard,
+) -> Result<ConnAction, DisconnectError> {
     open.finish();
     writer.flush_all(conn).await?;
     conn.write(LAST_CHUNK).await?;
-    Ok(After::KeepOpen)
+    Ok(ConnAction::KeepOpen)
 }
 
-async fn break_off(conn: &mut Conn, act: &Act, open: &mut Open) -> Result<After, Gone> {
+async fn interrupt(conn: &mut Conn, act: &ReplyAction, open: &mut CallGuard) -> Result<ConnAction, DisconnectError> {
     match act {
-        Act::HangAfter { .. } => hang(conn).await,
-        Act::CutAfter { reset, .. } => {
+        ReplyAction::HangAfter { .. } => hang(conn).await,
+        ReplyAction::CutAfter { reset, .. } => {
             open.finish();
             if *reset {
                 conn.reset();
             }
-            Ok(After::Close)
+            Ok(ConnAction::Close)
         }
         _ => {
             open.finish();
-            Ok(After::Close)
+            Ok(ConnAction::Close)
         }
     }
 }
 
-async fn hang(conn: &mut Conn) -> Result<After, Gone> {
-    conn.during(std::future::pending::<After>()).await
+async fn hang(conn: &mut Conn) -> Result<ConnAction, DisconnectError> {
+    conn.run_while_connected(std::future::pending::<ConnAction>()).await
 }
 
-async fn pause(conn: &mut Conn, until: Instant) -> Result<(), Gone> {
-    if until > Instant::now() { conn.during(sleep_until(until)).await } else { Ok(()) }
+async fn pause(conn: &mut Conn, until: Instant) -> Result<(), DisconnectError> {
+    if until > Instant::now() { conn.run_while_connected(sleep_until(until)).await } else { Ok(()) }
 }
 
 /// A writer that buffers events and splits them into chunks as the script specifies.
@@ -186,7 +200,7 @@ struct EventWriter {
     eager: bool,
 }
 
-const COALESCED: usize = 16 * 1024;
+const COALESCE_BYTES: usize = 16 * 1024;
 
 impl EventWriter {
     fn new(reply: &Reply) -> Self {
@@ -210,14 +224,14 @@ impl EventWriter {
         }
     }
 
-    async fn flush(&mut self, conn: &mut Conn) -> Result<(), Gone> {
-        if self.eager || self.split.is_some() || self.events.len() >= COALESCED {
+    async fn flush(&mut self, conn: &mut Conn) -> Result<(), DisconnectError> {
+        if self.eager || self.split.is_some() || self.events.len() >= COALESCE_BYTES {
             return self.flush_all(conn).await;
         }
         Ok(())
     }
 
-    async fn flush_all(&mut self, conn: &mut Conn) -> Result<(), Gone> {
+    async fn flush_all(&mut self, conn: &mut Conn) -> Result<(), DisconnectError> {
         let events = std::mem::take(&mut self.events);
         if let Some(size) = self.split {
             for piece in events.chunks(size.max(1)) {

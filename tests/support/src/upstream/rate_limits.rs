@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// The provider's rate limits. A limit of 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Allowance {
+pub struct ProviderLimits {
     /// The limit on requests per minute.
     pub requests_per_min: u64,
     /// The limit on input tokens per minute, excluding cached tokens.
@@ -21,15 +21,15 @@ pub struct Allowance {
     pub begins_with_s: u64,
 }
 
-/// The token buckets that enforce an [`Allowance`].
+/// The token buckets that enforce an [`ProviderLimits`].
 #[derive(Debug)]
 pub(crate) struct Buckets {
-    allowance: Allowance,
+    allowance: ProviderLimits,
     levels: Mutex<([f64; 2], Instant)>,
 }
 
 impl Buckets {
-    pub(crate) fn new(allowance: Allowance) -> Self {
+    pub(crate) fn new(allowance: ProviderLimits) -> Self {
         let first = allowance.rates().map(|per_min| per_min * allowance.begins_with_s as f64 / 60.0);
         Self { allowance, levels: Mutex::new((first, Instant::now())) }
     }
@@ -76,7 +76,7 @@ impl Buckets {
     }
 }
 
-impl Allowance {
+impl ProviderLimits {
     fn rates(&self) -> [f64; 2] {
         [self.requests_per_min as f64, self.input_tokens_per_min as f64]
     }

@@ -98,7 +98,7 @@ pub struct ModelStats {
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct CallLog {
     stats: Stats,
     next_seq: u64,
     models: HashMap<String, ModelStats>,
@@ -109,7 +109,7 @@ struct Book {
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     pub(crate) lean: bool,
-    book: Mutex<Book>,
+    book: Mutex<CallLog>,
     pub(crate) changed: Notify,
 }
 
@@ -118,13 +118,13 @@ impl Recorder {
         Self { lean, ..Self::default() }
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn lock_log(&self) -> MutexGuard<'_, CallLog> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the arrival of a call and returns a guard that records its end.
-    pub(crate) fn arrive(self: &Arc<Self>, mut call: Call) -> Open {
-        let mut guard = self.book();
+    pub(crate) fn record_arrival(self: &Arc<Self>, mut call: Call) -> CallGuard {
+        let mut guard = self.lock_log();
         let book = &mut *guard;
         let seq = book.next_seq;
         book.next_seq += 1;
@@ -147,26 +147,26 @@ impl Recorder {
         }
         drop(guard);
         self.changed.notify_waiters();
-        Open { recorder: Arc::clone(self), seq, model, over: false, said: Said::default() }
+        CallGuard { recorder: Arc::clone(self), seq, model, over: false, said: SentSummary::default() }
     }
 
-    pub(crate) fn connected(&self) {
-        self.book().stats.connections += 1;
+    pub(crate) fn count_connection(&self) {
+        self.lock_log().stats.connections += 1;
     }
 
     pub(crate) fn stats(&self) -> Stats {
-        let book = self.book();
+        let book = self.lock_log();
         let models = book.models.iter().map(|(name, stats)| (name.clone(), stats.clone())).collect();
         Stats { models, ..book.stats.clone() }
     }
 
     pub(crate) fn calls(&self) -> Vec<Call> {
-        self.book().calls.values().cloned().collect()
+        self.lock_log().calls.values().cloned().collect()
     }
 
     /// Removes and returns all calls that have ended. The counters are unchanged.
     pub(crate) fn take_ended(&self) -> Vec<Call> {
-        let mut book = self.book();
+        let mut book = self.lock_log();
         let (ended, open) = std::mem::take(&mut book.calls).into_iter().partition(|(_, call)| call.ended_us.is_some());
         book.calls = open;
         let ended: BTreeMap<u64, Call> = ended;
@@ -175,7 +175,7 @@ impl Recorder {
 
     /// Clears the recorded calls and counters, except for requests in flight.
     pub(crate) fn clear(&self) {
-        let mut book = self.book();
+        let mut book = self.lock_log();
         book.calls.retain(|_, call| call.ended_us.is_none());
         let in_flight = book.stats.in_flight;
         book.stats = Stats { requests: in_flight, in_flight, peak_in_flight: in_flight, ..Stats::default() };
@@ -189,25 +189,25 @@ impl Recorder {
 
 /// The status and token counts that have been sent to the client so far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct SentSummary {
     pub(crate) status: u16,
     pub(crate) prompt_tokens: Option<i64>,
     pub(crate) completion_tokens: Option<i64>,
     pub(crate) emitted_tokens: u64,
 }
 
-/// A guard for a call in flight. If it is dropped before [`Open::finish`], the call counts as closed early by the
+/// A guard for a call in flight. If it is dropped before [`CallGuard::finish`], the call counts as closed early by the
 /// client.
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct CallGuard {
     recorder: Arc<Recorder>,
     pub(crate) seq: u64,
     model: String,
     over: bool,
-    pub(crate) said: Said,
+    pub(crate) said: SentSummary,
 }
 
-impl Open {
+impl CallGuard {
     /// Marks the call as ended.
     ///
     /// This is called just before the last bytes are written. A client that immediately sends its next request is
@@ -220,7 +220,7 @@ impl Open {
         if std::mem::replace(&mut self.over, true) {
             return;
         }
-        let mut guard = self.recorder.book();
+        let mut guard = self.recorder.lock_log();
         let book = &mut *guard;
         let stats = &mut book.stats;
         stats.ended += 1;
@@ -245,7 +245,7 @@ impl Open {
     }
 }
 
-impl Drop for Open {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         self.end(true);
     }

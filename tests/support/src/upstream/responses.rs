@@ -1,12 +1,12 @@
 //! Builds scripted responses in the format of OpenAI's Responses API.
 
-use super::formats::Said;
+use super::formats::ResponseContent;
 use serde_json::{Value, json};
 
 /// The number of events that open a stream. The sequence numbers of later events continue from this value.
-const OPENING: u64 = 4;
+const OPENING_EVENTS: u64 = 4;
 
-fn usage(said: &Said<'_>) -> Value {
+fn usage(said: &ResponseContent<'_>) -> Value {
     match said.count("prompt_tokens") {
         Some(prompt) => json!({"input_tokens": prompt, "input_tokens_details": {"cached_tokens": 0},
             "output_tokens": said.count("completion_tokens"), "output_tokens_details": {"reasoning_tokens": 0},
@@ -15,7 +15,7 @@ fn usage(said: &Said<'_>) -> Value {
     }
 }
 
-fn message(said: &Said<'_>, text: Option<&str>) -> Value {
+fn message(said: &ResponseContent<'_>, text: Option<&str>) -> Value {
     let content: Vec<Value> = text.into_iter().map(part).collect();
     let status = if text.is_some() { "completed" } else { "in_progress" };
     json!({"id": format!("msg_{}", said.id), "type": "message", "role": "assistant", "status": status, "content": content})
@@ -30,7 +30,7 @@ fn call(index: usize, id: &str, name: &str, arguments: &str, status: &str) -> Va
         "status": status})
 }
 
-fn response(said: &Said<'_>, status: &str, output: &[Value]) -> Value {
+fn response(said: &ResponseContent<'_>, status: &str, output: &[Value]) -> Value {
     let reason = if status == "incomplete" { json!({"reason": "max_output_tokens"}) } else { Value::Null };
     let usage = if status == "in_progress" { Value::Null } else { usage(said) };
     json!({"id": format!("resp_{}", said.id), "object": "response", "created_at": 1_700_000_000, "status": status,
@@ -39,17 +39,17 @@ fn response(said: &Said<'_>, status: &str, output: &[Value]) -> Value {
         "tools": [], "top_p": 1.0, "previous_response_id": null})
 }
 
-fn output(said: &Said<'_>) -> Vec<Value> {
+fn output(said: &ResponseContent<'_>) -> Vec<Value> {
     let calls = said.calls().map(|(index, id, name, arguments)| call(index, id, name, arguments, "completed"));
     std::iter::once(message(said, Some(&said.text))).chain(calls).collect()
 }
 
-fn status(said: &Said<'_>) -> &'static str {
+fn status(said: &ResponseContent<'_>) -> &'static str {
     if said.finish == "length" { "incomplete" } else { "completed" }
 }
 
 /// Returns the body of a non-streaming response.
-pub(super) fn body(said: &Said<'_>) -> String {
+pub(super) fn body(said: &ResponseContent<'_>) -> String {
     response(said, status(said), &output(said)).to_string()
 }
 
@@ -58,12 +58,12 @@ fn event(sequence: u64, mut value: Value) -> String {
     format!("event: {}\ndata: {value}", value["type"].as_str().expect("an event has a type"))
 }
 
-fn numbered(from: u64, events: Vec<Value>) -> Vec<String> {
+fn number_events(from: u64, events: Vec<Value>) -> Vec<String> {
     (from..).zip(events).map(|(sequence, value)| event(sequence, value)).collect()
 }
 
 /// Returns the events that open a stream.
-pub(super) fn opening(said: &Said<'_>) -> Vec<String> {
+pub(super) fn opening_events(said: &ResponseContent<'_>) -> Vec<String> {
     let begun = response(said, "in_progress", &[]);
     let events = vec![
         json!({"type": "response.created", "response": begun}),
@@ -72,18 +72,18 @@ pub(super) fn opening(said: &Said<'_>) -> Vec<String> {
         json!({"type": "response.content_part.added", "item_id": format!("msg_{}", said.id), "output_index": 0,
             "content_index": 0, "part": part("")}),
     ];
-    numbered(0, events)
+    number_events(0, events)
 }
 
 /// Returns the event for text chunk `index`.
-pub(super) fn content(said: &Said<'_>, index: u64, text: &Value) -> String {
+pub(super) fn content(said: &ResponseContent<'_>, index: u64, text: &Value) -> String {
     let value = json!({"type": "response.output_text.delta", "item_id": format!("msg_{}", said.id), "output_index": 0,
         "content_index": 0, "delta": text, "logprobs": []});
-    event(OPENING + index, value)
+    event(OPENING_EVENTS + index, value)
 }
 
 /// Returns the events that close a stream after `pieces` text chunks.
-pub(super) fn closing(said: &Said<'_>, pieces: u64) -> Vec<String> {
+pub(super) fn closing_events(said: &ResponseContent<'_>, pieces: u64) -> Vec<String> {
     let id = format!("msg_{}", said.id);
     let mut events = vec![
         json!({"type": "response.output_text.done", "item_id": id, "output_index": 0, "content_index": 0,
@@ -108,5 +108,5 @@ pub(super) fn closing(said: &Said<'_>, pieces: u64) -> Vec<String> {
     }
     let status = status(said);
     events.push(json!({"type": format!("response.{status}"), "response": response(said, status, &output(said))}));
-    numbered(OPENING + pieces, events)
+    number_events(OPENING_EVENTS + pieces, events)
 }

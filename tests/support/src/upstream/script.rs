@@ -1,7 +1,7 @@
 //! Scripts that define the behavior of the scripted upstream. They are plain data, shared by test code and the control
 //! routes.
 
-use super::rate_limits::Allowance;
+use super::rate_limits::ProviderLimits;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub struct Script {
     /// The models that `GET /v1/models` lists.
     pub models: Vec<String>,
     /// The provider's rate limits. Requests over a limit receive 429 instead of the scripted response.
-    pub allowance: Option<Allowance>,
+    pub allowance: Option<ProviderLimits>,
 }
 
 impl Default for Script {
@@ -35,24 +35,24 @@ impl Script {
     /// Adds a rule that responds to requests for `model` with `reply`.
     #[must_use]
     pub fn on_model(self, model: &str, reply: Reply) -> Self {
-        self.rule(Rule { model: Some(model.to_owned()), ..Rule::every(reply) })
+        self.rule(Rule { model: Some(model.to_owned()), ..Rule::match_all(reply) })
     }
 
     /// Adds a rule that responds with `reply` to requests whose body contains `text`.
     #[must_use]
     pub fn on_body(self, text: &str, reply: Reply) -> Self {
-        self.rule(Rule { body_contains: Some(text.to_owned()), ..Rule::every(reply) })
+        self.rule(Rule { body_contains: Some(text.to_owned()), ..Rule::match_all(reply) })
     }
 
     /// Adds a rule that responds to the next `times` requests with `reply`. The rest of the script applies afterward.
     #[must_use]
     pub fn first(self, times: u64, reply: Reply) -> Self {
-        self.rule(Rule { times: Some(times), ..Rule::every(reply) })
+        self.rule(Rule { times: Some(times), ..Rule::match_all(reply) })
     }
 
     /// Sets the provider's rate limits.
     #[must_use]
-    pub fn allowing(self, allowance: Allowance) -> Self {
+    pub fn with_limits(self, allowance: ProviderLimits) -> Self {
         Self { allowance: Some(allowance), ..self }
     }
 
@@ -82,7 +82,7 @@ pub struct Rule {
 
 impl Rule {
     /// Creates a rule that matches every request.
-    pub fn every(reply: Reply) -> Self {
+    pub fn match_all(reply: Reply) -> Self {
         Self { reply, ..Self::default() }
     }
 }
@@ -92,7 +92,7 @@ impl Rule {
 #[serde(default, deny_unknown_fields)]
 pub struct Reply {
     /// The overall behavior, such as responding, hanging or disconnecting.
-    pub act: Act,
+    pub act: ReplyAction,
     /// The name of a gate at which the response waits for release before anything is written.
     pub hold: Option<String>,
     /// The delay before the response headers.
@@ -128,7 +128,7 @@ pub struct Reply {
 impl Default for Reply {
     fn default() -> Self {
         Self {
-            act: Act::Answer,
+            act: ReplyAction::Answer,
             hold: None,
             head_delay_ms: 0,
             chunk_delay_ms: 0,
@@ -150,7 +150,7 @@ impl Default for Reply {
 /// The action that the upstream takes for a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Act {
+pub enum ReplyAction {
     /// Sends a normal response.
     Answer,
     /// Sends the given status code with a custom body or an OpenAI error envelope.
@@ -210,27 +210,30 @@ impl Reply {
 
     /// Creates an error response with an OpenAI error envelope.
     pub fn status(status: u16) -> Self {
-        Self { act: Act::Status { status, body: None }, ..Self::default() }
+        Self { act: ReplyAction::Status { status, body: None }, ..Self::default() }
     }
 
     /// Creates a 429 response with a `Retry-After` header.
-    pub fn too_many(retry_after_s: u64) -> Self {
+    pub fn rate_limited(retry_after_s: u64) -> Self {
         Self::status(429).header("retry-after", &retry_after_s.to_string())
     }
 
     /// Creates a reply that hangs without sending anything.
     pub fn hang() -> Self {
-        Self { act: Act::Hang, ..Self::default() }
+        Self { act: ReplyAction::Hang, ..Self::default() }
     }
 
     /// Creates a response that disconnects after `chunks` content chunks, or halfway through a non-streaming body.
     pub fn cut_after(chunks: u64) -> Self {
-        Self { act: Act::CutAfter { chunks, reset: false }, ..Self::default() }
+        Self { act: ReplyAction::CutAfter { chunks, reset: false }, ..Self::default() }
     }
 
     /// Creates a reply whose bytes are not valid HTTP.
     pub fn garbage() -> Self {
-        Self { act: Act::Raw { bytes: b"\x16\x03\x01\xff\xfe garbage \x00\r\n\r\n".to_vec() }, ..Self::default() }
+        Self {
+            act: ReplyAction::Raw { bytes: b"\x16\x03\x01\xff\xfe garbage \x00\r\n\r\n".to_vec() },
+            ..Self::default()
+        }
     }
 
     /// Creates a 200 response whose body is not valid JSON.
@@ -245,7 +248,7 @@ impl Reply {
 
     /// Creates a 200 response with exactly this body.
     pub fn raw_body(content_type: &str, body: &str) -> Self {
-        let reply = Self { act: Act::Status { status: 200, body: Some(body.to_owned()) }, ..Self::default() };
+        let reply = Self { act: ReplyAction::Status { status: 200, body: Some(body.to_owned()) }, ..Self::default() };
         reply.header("content-type", content_type)
     }
 

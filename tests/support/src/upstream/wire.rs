@@ -36,9 +36,9 @@ impl Request {
 
 /// An error indicating that the client disconnected or sent a malformed request.
 #[derive(Debug)]
-pub(crate) struct Gone;
+pub(crate) struct DisconnectError;
 
-impl From<io::Error> for Gone {
+impl From<io::Error> for DisconnectError {
     fn from(_: io::Error) -> Self {
         Self
     }
@@ -59,16 +59,16 @@ impl Conn {
     }
 
     /// Reads the next request. Returns `None` if the client closed the connection cleanly.
-    pub(crate) async fn read(&mut self) -> Result<Option<Request>, Gone> {
+    pub(crate) async fn read(&mut self) -> Result<Option<Request>, DisconnectError> {
         let head = loop {
             if let Some(head) = parse_head(&self.ahead)? {
                 break head;
             }
             if self.ahead.len() > MAX_HEAD {
-                return Err(Gone);
+                return Err(DisconnectError);
             }
             if self.stream.read_buf(&mut self.ahead).await? == 0 {
-                return if self.ahead.is_empty() { Ok(None) } else { Err(Gone) };
+                return if self.ahead.is_empty() { Ok(None) } else { Err(DisconnectError) };
             }
         };
         self.ahead.advance(head.len);
@@ -85,12 +85,12 @@ impl Conn {
     }
 
     /// Writes all of `bytes` to the connection.
-    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Gone> {
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), DisconnectError> {
         Ok(self.stream.write_all(bytes).await?)
     }
 
     /// Runs `work` to completion, unless the client disconnects first.
-    pub(crate) async fn during<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Gone> {
+    pub(crate) async fn run_while_connected<T>(&mut self, work: impl Future<Output = T>) -> Result<T, DisconnectError> {
         tokio::pin!(work);
         loop {
             if self.ahead.len() > MAX_AHEAD {
@@ -101,7 +101,7 @@ impl Conn {
                 done = &mut work => return Ok(done),
                 read = self.stream.read_buf(&mut self.ahead) => {
                     if read? == 0 {
-                        return Err(Gone);
+                        return Err(DisconnectError);
                     }
                 }
             }
@@ -114,22 +114,22 @@ impl Conn {
         let _ = self.stream.set_zero_linger();
     }
 
-    async fn fill(&mut self, length: usize) -> Result<(), Gone> {
+    async fn fill(&mut self, length: usize) -> Result<(), DisconnectError> {
         self.ahead.reserve(length.saturating_sub(self.ahead.len()));
         while self.ahead.len() < length {
             if self.stream.read_buf(&mut self.ahead).await? == 0 {
-                return Err(Gone);
+                return Err(DisconnectError);
             }
         }
         Ok(())
     }
 
-    async fn take(&mut self, length: usize) -> Result<Bytes, Gone> {
+    async fn take(&mut self, length: usize) -> Result<Bytes, DisconnectError> {
         self.fill(length).await?;
         Ok(self.ahead.split_to(length).freeze())
     }
 
-    async fn take_line(&mut self) -> Result<Bytes, Gone> {
+    async fn take_line(&mut self) -> Result<Bytes, DisconnectError> {
         loop {
             if let Some(end) = memchr::memmem::find(&self.ahead, b"\r\n") {
                 let line = self.ahead.split_to(end).freeze();
@@ -140,13 +140,13 @@ impl Conn {
         }
     }
 
-    async fn take_chunked(&mut self) -> Result<Bytes, Gone> {
+    async fn take_chunked(&mut self) -> Result<Bytes, DisconnectError> {
         let mut body = BytesMut::new();
         loop {
             let line = self.take_line().await?;
             let digits = line.split(|&b| b == b';').next().unwrap_or_default();
-            let text = std::str::from_utf8(digits).map_err(|_| Gone)?;
-            let length = usize::from_str_radix(text.trim(), 16).map_err(|_| Gone)?;
+            let text = std::str::from_utf8(digits).map_err(|_| DisconnectError)?;
+            let length = usize::from_str_radix(text.trim(), 16).map_err(|_| DisconnectError)?;
             if length == 0 {
                 while !self.take_line().await?.is_empty() {}
                 return Ok(body.freeze());
@@ -169,10 +169,10 @@ struct Head {
     expects_continue: bool,
 }
 
-fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Gone> {
+fn parse_head(bytes: &[u8]) -> Result<Option<Head>, DisconnectError> {
     let mut slots = [httparse::EMPTY_HEADER; 96];
     let mut parsed = httparse::Request::new(&mut slots);
-    let httparse::Status::Complete(len) = parsed.parse(bytes).map_err(|_| Gone)? else {
+    let httparse::Status::Complete(len) = parsed.parse(bytes).map_err(|_| DisconnectError)? else {
         return Ok(None);
     };
     let mut length = Length::Bytes(0);
@@ -183,7 +183,7 @@ fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Gone> {
         let name = header.name.to_ascii_lowercase();
         let value = String::from_utf8_lossy(header.value).into_owned();
         match name.as_str() {
-            "content-length" => length = Length::Bytes(value.trim().parse().map_err(|_| Gone)?),
+            "content-length" => length = Length::Bytes(value.trim().parse().map_err(|_| DisconnectError)?),
             "transfer-encoding" if value.eq_ignore_ascii_case("chunked") => length = Length::Chunked,
             "connection" if value.eq_ignore_ascii_case("close") => keep_alive = false,
             "connection" if value.eq_ignore_ascii_case("keep-alive") => keep_alive = true,

@@ -23,18 +23,18 @@ use sha2::{Digest, Sha256};
 use std::collections::VecDeque;
 use std::time::Duration;
 use store::identity::{Identity, quota_name};
-use store::usage::{Intent, Settled};
+use store::usage::{Intent, SettledAttempt};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 /// The maximum number of queued alerts. When the quota alert queue is full, its oldest alert is dropped.
-const WAITING_MAX: usize = 1_000;
+const QUEUED_MAX: usize = 1_000;
 /// The time for which a follower keeps an alert in case it becomes the leader.
-const KEPT_US: u64 = 120_000_000;
+const RETENTION_US: u64 = 120_000_000;
 /// The time for which delivery of an alert is retried.
-const TRIED_US: u64 = 24 * 3_600 * 1_000_000;
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const RETRY_PERIOD_US: u64 = 24 * 3_600 * 1_000_000;
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// An alert for the webhook.
 struct Alert {
@@ -48,7 +48,7 @@ struct Alert {
 /// Starts the jobs that call the webhook. Quota alerts are sent by the leader, and the others by the node that detects them.
 pub fn start(
     effects: Receiver<(Stamp, Effect)>,
-    calls: Receiver<(Intent, Settled)>,
+    calls: Receiver<(Intent, SettledAttempt)>,
     leader: Leader,
     identity: Identity,
     webhook: Option<Webhook>,
@@ -56,7 +56,7 @@ pub fn start(
     let jobs = identity.jobs().clone();
     let sender = Sender { leader, identity, webhook };
     jobs.supervise(Job::new("quota-alerts").leader_only(), (effects, sender.clone()), |(effects, sender), reporter| {
-        of_quotas(effects, sender, reporter)
+        run_quota_alerts(effects, sender, reporter)
     });
     jobs.supervise(Job::new("usage-alerts"), (calls, sender.clone()), |(calls, sender), reporter| {
         implausible_usage::run(calls, sender, reporter)
@@ -74,7 +74,7 @@ struct Sender {
     webhook: Option<Webhook>,
 }
 
-fn of_quotas<'a>(
+fn run_quota_alerts<'a>(
     effects: &'a mut Receiver<(Stamp, Effect)>,
     sender: &'a Sender,
     reporter: &'a Reporter,
@@ -87,7 +87,7 @@ fn of_quotas<'a>(
         loop {
             let leads = leadership.borrow_and_update().is_leader;
             let age = |alert: &Alert| leader.stamp().0.saturating_sub(alert.at.0);
-            waiting.retain(|alert| age(alert) < if leads { TRIED_US } else { KEPT_US });
+            waiting.retain(|alert| age(alert) < if leads { RETRY_PERIOD_US } else { RETENTION_US });
             if !leads || waiting.is_empty() {
                 reporter.skip();
             }
@@ -96,7 +96,7 @@ fn of_quotas<'a>(
                     Ok((at, effect)) => {
                         let alert = alert(at, &effect);
                         // Old effects are replayed at startup, and their alerts were sent long ago.
-                        if age(&alert) < KEPT_US {
+                        if age(&alert) < RETENTION_US {
                             push(&mut waiting, alert, leads);
                         }
                     }
@@ -111,7 +111,7 @@ fn of_quotas<'a>(
                     pause = send(&mut waiting, identity, webhook.as_ref(), pause, reporter).await;
                 }
                 // Wake up periodically to drop expired alerts.
-                () = tokio::time::sleep(Duration::from_micros(KEPT_US)) => {}
+                () = tokio::time::sleep(Duration::from_micros(RETENTION_US)) => {}
             }
         }
     })
@@ -121,7 +121,7 @@ fn push(waiting: &mut VecDeque<Alert>, alert: Alert, leads: bool) {
     if leads {
         tracing::warn!(id = alert.id, alert = %alert.body, "quota usage reached an alert threshold");
     }
-    if waiting.len() == WAITING_MAX
+    if waiting.len() == QUEUED_MAX
         && let Some(lost) = waiting.pop_front()
     {
         tracing::error!(id = lost.id, "dropped an alert because the webhook queue is full");
@@ -155,7 +155,7 @@ async fn send(
         }
         Err(cause) => {
             reporter.failure(&format!("the webhook did not accept alert {}: {cause}", alert.id));
-            (pause * 2).clamp(FIRST_PAUSE, PAUSE_MAX)
+            (pause * 2).clamp(INITIAL_BACKOFF, BACKOFF_MAX)
         }
     }
 }

@@ -11,7 +11,7 @@
 //! another cluster is running on the database. If two clusters already exist, both report the conflict. With SQLite, a
 //! cluster writes heartbeats only after a new cluster has appeared, which avoids needless writes.
 
-use engine::duplicate_instances::Doubles;
+use engine::duplicate_instances::DuplicateInstances;
 use futures_util::future::BoxFuture;
 use jobs::{Job, Reporter};
 use raft::ReplacementStatus;
@@ -23,25 +23,25 @@ use store::db::sql::sql;
 use store::identity::Identity;
 
 /// The interval between database checks.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The polling interval while the database is not ready.
-const SOON: Duration = Duration::from_millis(50);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The timeout of one check. The measured distance to the database is added.
-const WITHIN: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of consecutive checks without a new heartbeat after which an old cluster is considered stopped.
-const SILENT_LOOKS: u32 = 5;
+const MISSED_HEARTBEATS_MAX: u32 = 5;
 
 /// The number of checks that a new cluster makes at its first start for another running cluster on its database.
-const FIRST_LOOKS: u32 = 5;
+const STARTUP_CHECKS: u32 = 5;
 
 /// The number of checks for which a cluster on SQLite writes heartbeats after a new cluster has appeared.
-const ANSWERED_LOOKS: u32 = 30;
+const HEARTBEAT_CHECKS: u32 = 30;
 
 /// For each old cluster, its heartbeat count and the number of checks for which that count has not changed.
-type Seen = BTreeMap<[u8; 16], (u64, u32)>;
+type HeartbeatCounts = BTreeMap<[u8; 16], (u64, u32)>;
 
 /// Another running cluster uses the database of a new cluster.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,10 @@ pub struct DatabaseInUseError {
 ///
 /// # Errors
 /// Returns an error if another cluster is running.
-pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'static, Result<(), DatabaseInUseError>> {
+pub fn reject_second_cluster(
+    identity: &Identity,
+    group: &Participant,
+) -> BoxFuture<'static, Result<(), DatabaseInUseError>> {
     let identity = identity.clone();
     let group = group.clone();
     Box::pin(async move {
@@ -68,17 +71,17 @@ pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'sta
             return Ok(());
         };
         let database = identity.database();
-        let mut others = Others::default();
-        for _ in 0..FIRST_LOOKS {
+        let mut others = OtherClusters::default();
+        for _ in 0..STARTUP_CHECKS {
             let looked = async {
-                beat(database, &own).await?;
-                others.look(database, &own).await
+                write_heartbeat(database, &own).await?;
+                others.refresh(database, &own).await
             };
-            match tokio::time::timeout(identity.allow_for_distance(WITHIN), looked).await {
+            match tokio::time::timeout(identity.allow_for_distance(CHECK_TIMEOUT), looked).await {
                 Ok(Ok(())) => {}
                 _ => return Ok(()),
             }
-            if let Some(other) = others.living() {
+            if let Some(other) = others.running_cluster() {
                 // This cluster never ran, so remove its row.
                 let _ = database.run(sql("DELETE FROM clusters WHERE id = $1").bind(&*own)).await;
                 return Err(DatabaseInUseError { cluster_id: other.to_owned() });
@@ -86,7 +89,7 @@ pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'sta
             if others.0.is_empty() {
                 return Ok(());
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     })
@@ -95,19 +98,19 @@ pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'sta
 /// The other clusters in the database. Each has a heartbeat count, the number of recent increases of that count, and
 /// the number of checks since the last increase.
 #[derive(Debug, Default)]
-struct Others(BTreeMap<String, (u64, u32, u32)>);
+struct OtherClusters(BTreeMap<String, (u64, u32, u32)>);
 
-impl Others {
-    async fn look(&mut self, database: &Database, own: &str) -> Result<(), sqlx::Error> {
+impl OtherClusters {
+    async fn refresh(&mut self, database: &Database, own: &str) -> Result<(), sqlx::Error> {
         let text = "SELECT id, beats FROM clusters WHERE id <> $1 AND over_by IS NULL";
-        let rows = database.all(sql(text).bind(own)).await?;
+        let rows = database.fetch_all(sql(text).bind(own)).await?;
         let mut now = BTreeMap::new();
         for row in rows {
             let id = row.text("id")?;
-            let beats = row.whole("beats")?;
+            let beats = row.unsigned("beats")?;
             let (last, grown, silent) = self.0.get(&id).copied().unwrap_or((beats, 0, 0));
             let seen = if beats > last { (beats, grown + 1, 0) } else { (beats, grown, silent + 1) };
-            now.insert(id, if seen.2 > SILENT_LOOKS { (beats, 0, seen.2) } else { seen });
+            now.insert(id, if seen.2 > MISSED_HEARTBEATS_MAX { (beats, 0, seen.2) } else { seen });
         }
         self.0 = now;
         Ok(())
@@ -115,18 +118,18 @@ impl Others {
 
     /// Returns the ID of a running cluster. Two increases are required, because a single heartbeat may be a cluster's
     /// last.
-    fn living(&self) -> Option<&str> {
+    fn running_cluster(&self) -> Option<&str> {
         self.0.iter().find(|(_, (_, grown, _))| *grown >= 2).map(|(id, _)| id.as_str())
     }
 
     /// Returns whether another cluster may be waiting for this cluster's heartbeats.
-    fn are_new(&self) -> bool {
-        self.0.values().any(|(_, _, silent)| *silent < ANSWERED_LOOKS)
+    fn has_new_cluster(&self) -> bool {
+        self.0.values().any(|(_, _, silent)| *silent < HEARTBEAT_CHECKS)
     }
 }
 
 /// Starts the job that checks the database until the node leaves the cluster.
-pub fn follow(identity: Identity, group: Participant, doubles: Doubles) -> tokio::task::JoinHandle<()> {
+pub fn start_job(identity: Identity, group: Participant, doubles: DuplicateInstances) -> tokio::task::JoinHandle<()> {
     let jobs = identity.jobs().clone();
     let job = Job::new("cluster-fencing").needs_database();
     jobs.supervise(job, (identity, group, doubles), |(identity, group, doubles), reporter| {
@@ -134,35 +137,40 @@ pub fn follow(identity: Identity, group: Participant, doubles: Doubles) -> tokio
     })
 }
 
-async fn check_repeatedly(identity: &Identity, group: &Participant, doubles: &Doubles, reporter: &Reporter) {
-    let mut seen = Seen::new();
-    let mut others = Others::default();
-    let mut beats = OwnBeats::default();
+async fn check_repeatedly(identity: &Identity, group: &Participant, doubles: &DuplicateInstances, reporter: &Reporter) {
+    let mut seen = HeartbeatCounts::new();
+    let mut others = OtherClusters::default();
+    let mut beats = OwnHeartbeats::default();
     while group.fatal().borrow().is_none() {
         // Poll quickly, also at startup: a node of a replaced cluster serves requests until its first check.
         if !reporter.may_run() || !identity.database().is_prepared() {
-            tokio::time::sleep(SOON).await;
+            tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
             continue;
         }
-        let timeout = identity.allow_for_distance(WITHIN);
-        let checked = match tokio::time::timeout(timeout, look(identity.database(), group, &mut seen)).await {
-            Ok(Ok(Some(reason))) => return group.leave(reason),
-            Ok(Ok(None)) => {
-                let beside = look_beside(identity.database(), group, (&mut others, &mut beats), doubles);
-                tokio::time::timeout(timeout, beside).await
-            }
-            failed => failed.map(|result| result.map(drop)),
-        };
+        let timeout = identity.allow_for_distance(CHECK_TIMEOUT);
+        let checked =
+            match tokio::time::timeout(timeout, check_replacement(identity.database(), group, &mut seen)).await {
+                Ok(Ok(Some(reason))) => return group.leave(reason),
+                Ok(Ok(None)) => {
+                    let beside = check_duplicates(identity.database(), group, (&mut others, &mut beats), doubles);
+                    tokio::time::timeout(timeout, beside).await
+                }
+                failed => failed.map(|result| result.map(drop)),
+            };
         match checked {
             Ok(result) => reporter.report(&result),
             Err(_) => reporter.failure(&"the database query timed out"),
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Runs one check, and returns the reason if this node must exit.
-async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Result<Option<String>, sqlx::Error> {
+async fn check_replacement(
+    database: &Database,
+    group: &Participant,
+    seen: &mut HeartbeatCounts,
+) -> Result<Option<String>, sqlx::Error> {
     let Some(own) = group.cluster_id() else { return Ok(None) };
     let id = hex::encode(own);
     if let (_, Some(by)) = read(database, &id).await? {
@@ -174,7 +182,7 @@ async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Resu
     if !group.leadership().borrow().is_leader {
         return Ok(None);
     }
-    for (old, over) in group.replaced() {
+    for (old, over) in group.replaced_clusters() {
         let is_silent = match over {
             ReplacementStatus::Now => true,
             // With SQLite, clusters write no regular heartbeats.
@@ -190,11 +198,11 @@ async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Resu
                     )));
                 }
                 seen.insert(old, (beats, looks + 1));
-                looks >= SILENT_LOOKS
+                looks >= MISSED_HEARTBEATS_MAX
             }
         };
         if is_silent {
-            end(database, &hex::encode(old), &id).await?;
+            mark_replaced(database, &hex::encode(old), &id).await?;
         }
     }
     Ok(None)
@@ -202,58 +210,59 @@ async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Resu
 
 /// Tracks this cluster's own heartbeat count, which grows by more than one per check if two processes write heartbeats.
 #[derive(Debug, Default)]
-struct OwnBeats {
+struct OwnHeartbeats {
     last: Option<u64>,
     twice: u32,
 }
 
 /// On the leader, writes this cluster's heartbeat and checks for another running cluster or a second copy of this
 /// cluster.
-async fn look_beside(
+async fn check_duplicates(
     database: &Database,
     group: &Participant,
-    (others, own_beats): (&mut Others, &mut OwnBeats),
-    doubles: &Doubles,
+    (others, own_beats): (&mut OtherClusters, &mut OwnHeartbeats),
+    doubles: &DuplicateInstances,
 ) -> Result<(), sqlx::Error> {
     let Some(own) = group.cluster_id().map(hex::encode).filter(|_| group.leadership().borrow().is_leader) else {
-        *own_beats = OwnBeats::default();
-        doubles.set(Doubles::TWO_CLUSTERS, None);
-        doubles.set(Doubles::NODE_TWICE, None);
+        *own_beats = OwnHeartbeats::default();
+        doubles.set(DuplicateInstances::TWO_CLUSTERS, None);
+        doubles.set(DuplicateInstances::DUPLICATE_NODE, None);
         return Ok(());
     };
-    others.look(database, &own).await?;
-    let two = others.living().map(|other| format!("cluster {other} uses the same database as this cluster ({own})"));
-    doubles.set(Doubles::TWO_CLUSTERS, two);
-    if !database.is_server() && !others.are_new() {
-        *own_beats = OwnBeats::default();
+    others.refresh(database, &own).await?;
+    let two =
+        others.running_cluster().map(|other| format!("cluster {other} uses the same database as this cluster ({own})"));
+    doubles.set(DuplicateInstances::TWO_CLUSTERS, two);
+    if !database.is_server() && !others.has_new_cluster() {
+        *own_beats = OwnHeartbeats::default();
         return Ok(());
     }
-    beat(database, &own).await?;
+    write_heartbeat(database, &own).await?;
     let (beats, _) = read(database, &own).await?;
     let is_twice = own_beats.last.is_some_and(|last| beats > last + 1);
     own_beats.twice = if is_twice { own_beats.twice + 1 } else { 0 };
     own_beats.last = Some(beats);
     // Two nodes may briefly both write heartbeats after a leader change.
-    let twice = (own_beats.twice >= SILENT_LOOKS)
+    let twice = (own_beats.twice >= MISSED_HEARTBEATS_MAX)
         .then(|| format!("cluster {own} has two leaders because its data was copied and both copies are running"));
-    doubles.set(Doubles::NODE_TWICE, twice);
+    doubles.set(DuplicateInstances::DUPLICATE_NODE, twice);
     Ok(())
 }
 
 /// Returns a cluster's heartbeat count and the ID of the cluster that replaced it, if any.
 async fn read(database: &Database, id: &str) -> Result<(u64, Option<String>), sqlx::Error> {
-    let row = database.first(sql("SELECT beats, over_by FROM clusters WHERE id = $1").bind(id)).await?;
-    row.map_or(Ok((0, None)), |row| Ok((row.whole("beats")?, row.optional_text("over_by")?)))
+    let row = database.fetch_optional(sql("SELECT beats, over_by FROM clusters WHERE id = $1").bind(id)).await?;
+    row.map_or(Ok((0, None)), |row| Ok((row.unsigned("beats")?, row.optional_text("over_by")?)))
 }
 
-async fn beat(database: &Database, id: &str) -> Result<(), sqlx::Error> {
+async fn write_heartbeat(database: &Database, id: &str) -> Result<(), sqlx::Error> {
     let text =
         "INSERT INTO clusters (id, beats) VALUES ($1, 1) ON CONFLICT (id) DO UPDATE SET beats = clusters.beats + 1";
     database.run(sql(text).bind(id)).await.map(drop)
 }
 
 /// Records that a cluster was replaced, unless a replacement is already recorded.
-async fn end(database: &Database, old: &str, by: &str) -> Result<(), sqlx::Error> {
+async fn mark_replaced(database: &Database, old: &str, by: &str) -> Result<(), sqlx::Error> {
     let text = "INSERT INTO clusters (id, beats, over_by) VALUES ($1, 0, $2) \
                 ON CONFLICT (id) DO UPDATE SET over_by = $2 WHERE clusters.over_by IS NULL";
     database.run(sql(text).bind(old).bind(by)).await.map(drop)
@@ -271,10 +280,13 @@ mod tests {
         let identity = Identity::open(&format!("sqlite:{}/i.db", dir.path().display())).await.unwrap();
         let group = Group::start(Settings::new(dir.path(), 1), Replica::new()).await.unwrap();
         while group.cluster_id().is_none() {
-            tokio::time::sleep(SOON).await;
+            tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
         }
-        end(identity.database(), &hex::encode(group.cluster_id().unwrap()), "another").await.unwrap();
-        tokio::time::timeout(EVERY, follow(identity, (*group).clone(), Doubles::default())).await.unwrap().unwrap();
+        mark_replaced(identity.database(), &hex::encode(group.cluster_id().unwrap()), "another").await.unwrap();
+        tokio::time::timeout(POLL_INTERVAL, start_job(identity, (*group).clone(), DuplicateInstances::default()))
+            .await
+            .unwrap()
+            .unwrap();
         let reason = group.fatal().borrow().clone().unwrap();
         assert!(reason.contains("was replaced by cluster another"), "{reason}");
     }

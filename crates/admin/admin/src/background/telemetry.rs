@@ -21,13 +21,13 @@ pub const TERMS: &str = "Once a day, the cluster sends a random installation ID,
     keys, models or requests.";
 
 /// The time that a new leader waits before it reports, because other nodes may still be joining.
-const SETTLED: Duration = Duration::from_secs(5);
+const INITIAL_DELAY: Duration = Duration::from_secs(5);
 /// The interval at which the leader checks whether the daily report is due or needs a retry.
-const LOOKS_EVERY: Duration = Duration::from_secs(1_800);
+const POLL_INTERVAL: Duration = Duration::from_secs(1_800);
 const DAY_US: u64 = 86_400_000_000;
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The response size after which the rest of the body is not read.
-const ANSWER_BYTES_MAX: usize = 4_096;
+const RESPONSE_BYTES_MAX: usize = 4_096;
 
 /// The telemetry reporter and its settings. Clones share the same state.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl Telemetry {
     }
 
     /// Returns the reason that telemetry is not sent, or `None` if it is sent.
-    fn silence(&self) -> Option<&'static str> {
+    fn disabled_reason(&self) -> Option<&'static str> {
         match () {
             () if !self.config.enabled => Some("telemetry.enabled is false"),
             () if self.config.consent != TERMS_VERSION => {
@@ -76,9 +76,9 @@ impl Telemetry {
     }
 
     /// Returns the telemetry status as shown to operators.
-    pub fn shown(&self) -> Value {
+    pub fn status_json(&self) -> Value {
         json!({
-            "sends": self.silence().is_none(), "silent_since": self.silence(), "to": gateway_config::redact::url(&self.address()), "report": self.report(),
+            "sends": self.disabled_reason().is_none(), "silent_since": self.disabled_reason(), "to": gateway_config::redact::url(&self.address()), "report": self.report(),
             "terms": TERMS, "terms_version": TERMS_VERSION,
             "newest_version": self.newest_version(),
         })
@@ -91,7 +91,7 @@ impl Telemetry {
     /// Returns the ledger claim key for today's report, which ensures that it is sent once regardless of the leader.
     ///
     /// Each installation starts its day at a different time, so that they do not all report at midnight.
-    fn of_today(&self) -> [u8; 16] {
+    fn daily_claim_key(&self) -> [u8; 16] {
         let cluster = Sha256::digest(self.leader.group().cluster_id().unwrap_or_default());
         let begins_us = u64::from_be_bytes(std::array::from_fn(|at| cluster[at])) % DAY_US;
         let day = clock::wall_us().saturating_add(begins_us) / DAY_US;
@@ -101,10 +101,10 @@ impl Telemetry {
 
     /// Sends today's report, unless a node has already sent it.
     async fn report_today(&self, own: [u8; 16]) -> Result<(), String> {
-        let key = self.of_today();
+        let key = self.daily_claim_key();
         let node = NodeId(self.leader.group().identity().node_id);
         let claim = Op::Claim { key, node, request: own, asked: key, ttl_us: 2 * DAY_US };
-        let is_first = self.leader.with_state(|state| state.claim_of(&key, self.leader.stamp())).is_none();
+        let is_first = self.leader.with_state(|state| state.active_claim(&key, self.leader.stamp())).is_none();
         if !is_first || !matches!(self.leader.propose(vec![claim]).await.as_deref(), Ok([Outcome::Done])) {
             return Ok(());
         }
@@ -118,7 +118,7 @@ impl Telemetry {
 
     /// Starts the job that sends the daily report while this node is the leader.
     pub fn start(&self) {
-        if let Some(why) = self.silence() {
+        if let Some(why) = self.disabled_reason() {
             if self.config.enabled {
                 tracing::warn!(why, "telemetry is not being sent; run `gateway telemetry show` to read the terms");
             }
@@ -134,7 +134,7 @@ impl Telemetry {
         let own: [u8; 16] = std::array::from_fn(|at| life[at]);
         let mut leadership = self.leader.group().leadership();
         while leadership.wait_for(|now| now.is_leader).await.is_ok() {
-            tokio::time::sleep(SETTLED).await;
+            tokio::time::sleep(INITIAL_DELAY).await;
             if !reporter.may_run() {
                 continue;
             }
@@ -143,12 +143,12 @@ impl Telemetry {
             if let Err(why) = sent {
                 tracing::info!(why, "failed to send telemetry; retrying in 30 min");
             }
-            tokio::time::sleep(LOOKS_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn send(&self) -> Result<(), String> {
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(ANSWER_MAX);
+        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT);
         let http = http.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| error.to_string())?;
         let request =
             http.post(self.address()).header("content-type", "application/json").body(self.report().to_string());
@@ -158,18 +158,18 @@ impl Telemetry {
             return Err(format!("the server returned HTTP status {}", answer.status().as_u16()));
         }
         let mut read = Vec::new();
-        while let Some(piece) = answer.chunk().await.map_err(failed)?.filter(|_| read.len() < ANSWER_BYTES_MAX) {
+        while let Some(piece) = answer.chunk().await.map_err(failed)?.filter(|_| read.len() < RESPONSE_BYTES_MAX) {
             read.extend_from_slice(&piece);
         }
         let said: Value = serde_json::from_slice(&read).unwrap_or_default();
-        *self.newest.lock() = version(&said["newest_version"]);
+        *self.newest.lock() = parse_version(&said["newest_version"]);
         tracing::debug!(at_us = clock::wall_us(), "sent telemetry");
         Ok(())
     }
 }
 
 /// Validates the untrusted version string from the receiver. Only digits and periods are accepted.
-fn version(said: &Value) -> Option<String> {
+fn parse_version(said: &Value) -> Option<String> {
     let text = said.as_str()?;
     let is_version =
         (1..=20).contains(&text.len()) && text.chars().all(|letter| letter.is_ascii_digit() || letter == '.');
@@ -182,9 +182,9 @@ mod tests {
 
     #[test]
     fn a_newer_version_consists_of_digits_and_dots() {
-        assert_eq!(version(&json!("0.12.3")).as_deref(), Some("0.12.3"));
+        assert_eq!(parse_version(&json!("0.12.3")).as_deref(), Some("0.12.3"));
         for wrong in [json!("1.0 <b>"), json!(""), json!(7), json!("\u{1b}[2J1.0"), json!("1".repeat(30))] {
-            assert_eq!(version(&wrong), None, "{wrong}");
+            assert_eq!(parse_version(&wrong), None, "{wrong}");
         }
     }
 }

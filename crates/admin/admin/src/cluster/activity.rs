@@ -10,18 +10,18 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 /// The maximum time that another node can take to report its activity. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum number of rows in each list.
-const SHOWN: usize = 20;
+const ROWS_MAX: usize = 20;
 /// The period for which rejections are reported: the last five minutes.
-const LATELY_US: u64 = 300_000_000;
+const RECENT_WINDOW_US: u64 = 300_000_000;
 
 /// The API keys with the most running, queued and rejected requests, each list in descending order.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Activity {
-    running: Vec<Running>,
-    waiting: Vec<Waiting>,
-    refused: Vec<Refused>,
+    running: Vec<RunningRow>,
+    waiting: Vec<QueuedRow>,
+    refused: Vec<RejectedRow>,
     /// The nodes that were queried and did not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     silent_nodes: Vec<u64>,
@@ -36,14 +36,14 @@ struct Caller {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Running {
+struct RunningRow {
     #[serde(flatten)]
     caller: Caller,
     running: u64,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Waiting {
+struct QueuedRow {
     #[serde(flatten)]
     caller: Caller,
     waiting: u64,
@@ -52,7 +52,7 @@ struct Waiting {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Refused {
+struct RejectedRow {
     key: Option<String>,
     client: Option<std::net::IpAddr>,
     reason: String,
@@ -60,11 +60,11 @@ struct Refused {
 }
 
 /// Returns this node's activity.
-pub(crate) async fn here(app: &App) -> Activity {
+pub(crate) async fn collect_local(app: &App) -> Activity {
     let mut running = app.running.busiest();
     let mut waiting = app.admission.waiting_keys();
-    running.truncate(SHOWN);
-    waiting.truncate(SHOWN);
+    running.truncate(ROWS_MAX);
+    waiting.truncate(ROWS_MAX);
     let scope = |id: [u8; 16]| Scope { kind: ScopeKind::Key, id };
     let ids = running.iter().map(|(_, id, _)| *id).chain(waiting.iter().map(|one| one.key));
     let names = app.identity.names(&ids.map(scope).collect::<Vec<_>>()).await;
@@ -73,14 +73,14 @@ pub(crate) async fn here(app: &App) -> Activity {
         key_id: hex::encode(id),
         key: names.get(&scope(id)).cloned(),
     };
-    let running = running.iter().map(|(model, id, calls)| Running { caller: caller(model, *id), running: *calls });
-    let waiting = waiting.iter().map(|one| Waiting {
+    let running = running.iter().map(|(model, id, calls)| RunningRow { caller: caller(model, *id), running: *calls });
+    let waiting = waiting.iter().map(|one| QueuedRow {
         caller: caller(&one.pool, one.key),
         waiting: one.requests,
         longest_us: one.longest_us,
     });
-    let refused = app.refused.since(base::clock::wall_us().saturating_sub(LATELY_US));
-    let refused = refused.iter().take(SHOWN).map(|(count, refused)| Refused {
+    let refused = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
+    let refused = refused.iter().take(ROWS_MAX).map(|(count, refused)| RejectedRow {
         key: refused.key.as_ref().map(|(_, name)| name.to_string()),
         client: refused.client,
         reason: refused.reason.to_owned(),
@@ -95,10 +95,10 @@ pub(crate) async fn here(app: &App) -> Activity {
 }
 
 /// Returns the combined activity of all nodes.
-pub(crate) fn everywhere<'a>(app: &'a App, leader: &'a Leader) -> BoxFuture<'a, Activity> {
+pub(crate) fn collect_cluster<'a>(app: &'a App, leader: &'a Leader) -> BoxFuture<'a, Activity> {
     Box::pin(async move {
         let (mut all, others) =
-            tokio::join!(here(app), peers::ask::<Activity>(leader, PeerCall::Activity, ANSWER_WITHIN));
+            tokio::join!(collect_local(app), peers::query_all::<Activity>(leader, PeerCall::Activity, PEER_TIMEOUT));
         for (node, said) in others {
             match said {
                 Some(said) => all.add(said),
@@ -130,7 +130,7 @@ impl Activity {
         }
         for more in other.refused {
             // A client without an API key is identified only by its address.
-            let is_same = |known: &&mut Refused| {
+            let is_same = |known: &&mut RejectedRow| {
                 known.key == more.key
                     && known.reason == more.reason
                     && (more.key.is_some() || known.client == more.client)
@@ -146,8 +146,8 @@ impl Activity {
         self.running.sort_by_key(|one| Reverse(one.running));
         self.waiting.sort_by_key(|one| Reverse(one.waiting));
         self.refused.sort_by_key(|one| Reverse(one.refused));
-        self.running.truncate(SHOWN);
-        self.waiting.truncate(SHOWN);
-        self.refused.truncate(SHOWN);
+        self.running.truncate(ROWS_MAX);
+        self.waiting.truncate(ROWS_MAX);
+        self.refused.truncate(ROWS_MAX);
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::peers::{self, PeerCall};
 use engine::App;
-use engine::cache_settings::BELIEVED;
+use engine::cache_settings::SETTINGS_TTL;
 use ledger::model::{Scope, ScopeKind};
 use raft::Leader;
 use std::collections::BTreeMap;
@@ -11,27 +11,27 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of cached responses and their size in bytes, by hexadecimal cache ID.
-pub(crate) type Held = BTreeMap<String, (u64, u64)>;
+pub(crate) type CacheSizes = BTreeMap<String, (u64, u64)>;
 
 /// Notifies all nodes that a cache has changed, and waits until no node can serve its old responses.
 ///
 /// If a node does not confirm the change, this waits until that node's copy of the cache settings has expired.
-pub(crate) async fn changed(app: &App, leader: &Leader, scope: Scope) {
+pub(crate) async fn broadcast_change(app: &App, leader: &Leader, scope: Scope) {
     let changed_at = Instant::now();
     let call = PeerCall::InvalidateCache { id: scope.id };
-    let (here, others) = tokio::join!(take_up(app, scope), peers::ask::<bool>(leader, call, ANSWER_WITHIN));
+    let (here, others) = tokio::join!(apply_change(app, scope), peers::query_all::<bool>(leader, call, PEER_TIMEOUT));
     if !here || others.iter().any(|(_, has_read)| *has_read != Some(true)) {
-        tokio::time::sleep_until(changed_at + BELIEVED).await;
+        tokio::time::sleep_until(changed_at + SETTINGS_TTL).await;
     }
 }
 
 /// Returns the total cache sizes of all nodes that respond.
-pub(crate) async fn held(app: &App, leader: &Leader) -> Held {
-    let mut all = held_here(app);
-    let others = peers::ask::<Held>(leader, PeerCall::CacheSizes, ANSWER_WITHIN).await;
+pub(crate) async fn cluster_sizes(app: &App, leader: &Leader) -> CacheSizes {
+    let mut all = local_sizes(app);
+    let others = peers::query_all::<CacheSizes>(leader, PeerCall::CacheSizes, PEER_TIMEOUT).await;
     for (id, (answers, bytes)) in others.into_iter().filter_map(|(_, held)| held).flatten() {
         let sum = all.entry(id).or_default();
         *sum = (sum.0 + answers, sum.1 + bytes);
@@ -42,11 +42,11 @@ pub(crate) async fn held(app: &App, leader: &Leader) -> Held {
 /// Applies another node's change to a cache. Returns whether the cache settings were reloaded.
 pub(crate) async fn invalidate(app: &App, id: [u8; 16]) -> bool {
     // A cache is identified by its ID alone, so the scope kind does not matter.
-    take_up(app, Scope { kind: ScopeKind::Team, id }).await
+    apply_change(app, Scope { kind: ScopeKind::Team, id }).await
 }
 
-async fn take_up(app: &App, scope: Scope) -> bool {
-    let has_read = app.caches.read().await;
+async fn apply_change(app: &App, scope: Scope) -> bool {
+    let has_read = app.caches.reload().await;
     if let Some(store) = app.answers.store() {
         store.remove_cached(scope).await;
     }
@@ -54,7 +54,7 @@ async fn take_up(app: &App, scope: Scope) -> bool {
 }
 
 /// Returns the sizes of this node's caches.
-pub(crate) fn held_here(app: &App) -> Held {
-    let of = |scope: Scope| Some((hex::encode(scope.id), app.answers.store()?.cached_of(scope)));
+pub(crate) fn local_sizes(app: &App) -> CacheSizes {
+    let of = |scope: Scope| Some((hex::encode(scope.id), app.answers.store()?.cache_size(scope)));
     app.caches.scopes().into_iter().filter_map(of).collect()
 }

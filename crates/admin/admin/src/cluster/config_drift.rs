@@ -14,12 +14,12 @@ use std::time::Duration;
 /// The finding kind for configuration files with different models.
 pub(crate) const FINDING: &str = "models_differ";
 
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of models that one message lists.
-const NAMED_MAX: usize = 5;
+const LISTED_MAX: usize = 5;
 
 /// A hash of the settings of each model and alias in a file, by name. API keys are compared by their source, because
 /// each node may read them from its own location.
@@ -34,24 +34,24 @@ fn entries(file: &Config) -> Entries {
 }
 
 /// Returns one checksum of all entries.
-pub(crate) fn sum(entries: &Entries) -> String {
+pub(crate) fn checksum(entries: &Entries) -> String {
     hex::encode(Sha256::digest(serde_json::to_vec(entries).unwrap_or_default()))
 }
 
 /// Returns the entries of this node's file.
 pub(crate) fn local_entries(app: &App) -> Entries {
-    entries(&app.pools.configured().file)
+    entries(&app.pools.served_config().file)
 }
 
 /// Starts the job that compares this node's configuration file with the files of the other nodes.
 pub(crate) fn start(app: &Arc<App>, leader: Leader) {
     app.jobs().schedule(
         Job::new("config-comparison"),
-        Schedule::every(LOOK_EVERY),
+        Schedule::every(POLL_INTERVAL),
         (app.clone(), leader),
         |(app, leader)| {
             Box::pin(async move {
-                let differs = look(app, leader).await;
+                let differs = check_drift(app, leader).await;
                 app.set_notices(FINDING, differs);
                 Ok(())
             })
@@ -59,21 +59,21 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
     );
 }
 
-async fn look(app: &App, leader: &Leader) -> Vec<String> {
+async fn check_drift(app: &App, leader: &Leader) -> Vec<String> {
     let own = local_entries(app);
-    let own_sum = sum(&own);
-    let sums: Vec<(u64, Option<String>)> = peers::ask(leader, PeerCall::ConfigChecksum, ANSWER_WITHIN).await;
+    let own_sum = checksum(&own);
+    let sums: Vec<(u64, Option<String>)> = peers::query_all(leader, PeerCall::ConfigChecksum, PEER_TIMEOUT).await;
     if sums.iter().all(|(_, sum)| sum.as_ref().is_none_or(|sum| *sum == own_sum)) {
         return Vec::new();
     }
-    let others: Vec<(u64, Option<Entries>)> = peers::ask(leader, PeerCall::ConfigModels, ANSWER_WITHIN).await;
+    let others: Vec<(u64, Option<Entries>)> = peers::query_all(leader, PeerCall::ConfigModels, PEER_TIMEOUT).await;
     let id = leader.group().identity().node_id;
     let all = others.into_iter().filter_map(|(node, entries)| Some((node, entries?)));
-    compared(&std::iter::once((id, own)).chain(all).collect())
+    describe_differences(&std::iter::once((id, own)).chain(all).collect())
 }
 
 /// Describes the differences between the files, with one message for each kind of difference.
-fn compared(all: &BTreeMap<u64, Entries>) -> Vec<String> {
+fn describe_differences(all: &BTreeMap<u64, Entries>) -> Vec<String> {
     let names: BTreeSet<&String> = all.values().flat_map(BTreeMap::keys).collect();
     let mut found: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for name in names {
@@ -94,8 +94,8 @@ fn compared(all: &BTreeMap<u64, Entries>) -> Vec<String> {
         }
     }
     let sentence = |(what, names): (String, Vec<&str>)| {
-        let first = names.iter().take(NAMED_MAX).map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
-        let more = names.len().saturating_sub(NAMED_MAX);
+        let first = names.iter().take(LISTED_MAX).map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
+        let more = names.len().saturating_sub(LISTED_MAX);
         if more > 0 { format!("{what} {first} and {more} more") } else { format!("{what} {first}") }
     };
     found.into_iter().map(sentence).collect()
@@ -111,9 +111,9 @@ mod tests {
             all.iter().map(|(name, hash)| ((*name).to_owned(), (*hash).to_owned())).collect()
         };
         let same = entries(&[("a", "1"), ("b", "1")]);
-        assert_eq!(compared(&[(1, same.clone()), (2, same.clone())].into()), Vec::<String>::new());
+        assert_eq!(describe_differences(&[(1, same.clone()), (2, same.clone())].into()), Vec::<String>::new());
         let other = entries(&[("b", "2")]);
-        let found = compared(&[(1, same.clone()), (2, other), (3, same)].into());
+        let found = describe_differences(&[(1, same.clone()), (2, other), (3, same)].into());
         assert_eq!(
             found,
             [

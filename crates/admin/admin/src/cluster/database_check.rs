@@ -14,27 +14,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::format;
 
-/// The finding kind for nodes that use different databases. `STRANGERS` is the kind for missing tenants.
-pub(crate) const DIFFERENT: &str = "databases_differ";
-pub(crate) const STRANGERS: &str = "people_missing";
+/// The finding kind for nodes that use different databases. `TENANTS_MISSING` is the kind for missing tenants.
+pub(crate) const DATABASES_DIFFER: &str = "databases_differ";
+pub(crate) const TENANTS_MISSING: &str = "people_missing";
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of checks after startup that run at a shorter interval. An operator who has just changed the database URL
 /// is waiting for the result.
-const FIRST_LOOKS: u32 = 100;
-const FIRST_EVERY: Duration = Duration::from_millis(50);
+const STARTUP_CHECKS: u32 = 100;
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An upper bound on tenant versions from the database. No key's limits are changed this often.
 const VERSION_MAX: u64 = 1_000_000_000;
 
 /// The maximum number of tenants that are looked up. A sample is enough to show whether this is the right database.
-const ASKED_MAX: usize = 200;
+const SAMPLE_MAX: usize = 200;
 
 /// The database that a node uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Used {
+pub(crate) struct NodeDatabase {
     /// The database's unique ID, or `None` while the database is not responding.
     pub(crate) id: Option<String>,
     /// The database's file, or its host and name.
@@ -42,18 +42,18 @@ pub(crate) struct Used {
 }
 
 /// Returns the database that this node uses.
-pub(crate) async fn own(app: &App) -> Used {
+pub(crate) async fn local_database(app: &App) -> NodeDatabase {
     let database = app.identity.database();
     let id = app.identity.while_up(database.id()).await.ok();
-    Used { id, name: database.name().to_owned() }
+    NodeDatabase { id, name: database.name().to_owned() }
 }
 
 /// Returns the database of every node. The entry is `None` if the node does not respond or its build does not support
 /// the request.
-pub(crate) async fn of_all(app: &App, leader: &Leader) -> BTreeMap<u64, Option<Used>> {
-    let mut all: BTreeMap<u64, Option<Used>> =
-        peers::ask(leader, PeerCall::Database, ANSWER_WITHIN).await.into_iter().collect();
-    all.insert(leader.group().identity().node_id, Some(own(app).await));
+pub(crate) async fn databases_by_node(app: &App, leader: &Leader) -> BTreeMap<u64, Option<NodeDatabase>> {
+    let mut all: BTreeMap<u64, Option<NodeDatabase>> =
+        peers::query_all(leader, PeerCall::Database, PEER_TIMEOUT).await.into_iter().collect();
+    all.insert(leader.group().identity().node_id, Some(local_database(app).await));
     all
 }
 
@@ -65,37 +65,37 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
 
 async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
     for look in 0u32.. {
-        let strangers = strangers(app, quotas).await;
+        let strangers = check_missing_tenants(app, quotas).await;
         reporter.report(&strangers);
         let strangers = strangers.unwrap_or_default();
-        if let (Some(what), false) = (strangers.first(), app.notices().contains_key(STRANGERS)) {
+        if let (Some(what), false) = (strangers.first(), app.notices().contains_key(TENANTS_MISSING)) {
             tracing::error!("{what}; run `gateway database move` to copy them from the previous database");
         }
-        let is_known = !strangers.is_empty() || look >= FIRST_LOOKS;
-        if !strangers.is_empty() || app.notices().contains_key(STRANGERS) {
-            app.set_notices(STRANGERS, strangers);
+        let is_known = !strangers.is_empty() || look >= STARTUP_CHECKS;
+        if !strangers.is_empty() || app.notices().contains_key(TENANTS_MISSING) {
+            app.set_notices(TENANTS_MISSING, strangers);
         }
         if is_known {
-            let all = of_all(app, &quotas.leader).await;
-            app.set_notices(DIFFERENT, compared(&all));
+            let all = databases_by_node(app, &quotas.leader).await;
+            app.set_notices(DATABASES_DIFFER, describe_differences(&all));
         }
-        tokio::time::sleep(if is_known { LOOK_EVERY } else { FIRST_EVERY }).await;
+        tokio::time::sleep(if is_known { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }).await;
     }
 }
 
 /// Returns a message if the ledger tracks keys, users or teams and the database contains none of them.
-async fn strangers(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, String> {
-    let known = quotas.list(None, ASKED_MAX);
+async fn check_missing_tenants(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, String> {
+    let known = quotas.list(None, SAMPLE_MAX);
     // Marketplace limits have no owner in the database. Their versions are seconds since 1970.
     let is_of_database = |scope: &Scope| {
-        let limits = quotas.leader.with_state(|state| state.limits_of(*scope));
+        let limits = quotas.leader.with_state(|state| state.tenant_limits(*scope));
         scope.kind != ScopeKind::Session
-            && !scope.is_of_models()
-            && !scope.is_named_person()
+            && !scope.is_per_model()
+            && !scope.is_end_user()
             && limits.is_some_and(|limits| limits.version < VERSION_MAX)
     };
     let scopes: Vec<Scope> = known.into_iter().map(|(scope, _)| scope).filter(is_of_database).collect();
-    let names = app.identity.names_or_why(&scopes).await.map_err(|error| error.to_string())?;
+    let names = app.identity.try_names(&scopes).await.map_err(|error| error.to_string())?;
     // A deleted tenant keeps its name, so a subset can be missing only if a backup is older than the ledger.
     if scopes.is_empty() || !names.is_empty() {
         return Ok(Vec::new());
@@ -110,10 +110,10 @@ async fn strangers(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, Strin
 }
 
 /// Returns a message that lists each node's database, if the nodes use different databases.
-fn compared(all: &BTreeMap<u64, Option<Used>>) -> Vec<String> {
+fn describe_differences(all: &BTreeMap<u64, Option<NodeDatabase>>) -> Vec<String> {
     let mut nodes: BTreeMap<&str, (&str, Vec<String>)> = BTreeMap::new();
     for (node, used) in all {
-        if let Some(Used { id: Some(id), name }) = used {
+        if let Some(NodeDatabase { id: Some(id), name }) = used {
             nodes.entry(id).or_insert((name, Vec::new())).1.push(node.to_string());
         }
     }
@@ -133,11 +133,11 @@ mod tests {
 
     #[test]
     fn nodes_on_another_database_are_listed_and_non_reporting_nodes_are_not() {
-        let used = |id: &str, name: &str| Some(Used { id: Some(id.to_owned()), name: name.to_owned() });
+        let used = |id: &str, name: &str| Some(NodeDatabase { id: Some(id.to_owned()), name: name.to_owned() });
         let same = [(1, used("a", "db/x")), (2, used("a", "10.0.0.1/x")), (3, None)];
-        assert!(compared(&same.clone().into()).is_empty());
-        let away = Some(Used { id: None, name: "db/z".into() });
+        assert!(describe_differences(&same.clone().into()).is_empty());
+        let away = Some(NodeDatabase { id: None, name: "db/z".into() });
         let all = [same.to_vec(), vec![(4, used("b", "db/y")), (5, away)]].concat();
-        assert_eq!(compared(&all.into_iter().collect()), ["nodes 1 and 2 use db/x, node 4 uses db/y"]);
+        assert_eq!(describe_differences(&all.into_iter().collect()), ["nodes 1 and 2 use db/x, node 4 uses db/y"]);
     }
 }

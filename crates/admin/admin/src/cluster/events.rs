@@ -1,6 +1,6 @@
 //! Admin API views of the Raft log: past events, and the state of the ledger at an earlier index.
 
-use crate::cluster::op_display::readable;
+use crate::cluster::op_display::humanize;
 use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
 use crate::limits::pool_view::{PoolUsage, PoolView};
@@ -10,18 +10,18 @@ use base::clock;
 use ledger::model::{NodeId, Scope};
 use ledger::state::{NodeStatus, QuotaView, State};
 use ledger::time::Stamp;
-use raft::history::{Event, Past, PastUnavailable, What};
+use raft::history::{Event, EventPayload, HistoricalState, HistoryError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::format::{self, moment};
+use store::format::{self, rfc3339};
 use store::identity::quota_name;
 
 /// The maximum number of scopes whose quotas are shown for one log index.
 const QUOTAS_MAX: usize = 1_000;
 
 /// The number of consecutive log entries that are expected to include an entry with a timestamp.
-const TIMED_WITHIN: usize = 20;
+const TIMESTAMP_SCAN_MAX: usize = 20;
 
 /// A page of events, with the cursor for the next page.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ pub struct EventView {
 
 /// The state of the ledger at a log index.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct LedgerAt {
+pub struct PastLedgerView {
     /// The log index.
     pub index: u64,
     /// The ledger's digest at that index, which is the same on every node.
@@ -64,9 +64,9 @@ pub struct LedgerAt {
     /// The pools, with their limits and usage.
     pub pools: Vec<PoolView>,
     /// The nodes and their status in the ledger.
-    pub nodes: Vec<NodeAt>,
+    pub nodes: Vec<PastNodeView>,
     /// The quotas that had any usage.
-    pub quotas: Vec<QuotaAt>,
+    pub quotas: Vec<PastQuotaView>,
     /// Whether `quotas` was truncated.
     pub more_quotas: bool,
     /// The circuit breakers that were open or had recorded failures.
@@ -77,7 +77,7 @@ pub struct LedgerAt {
 
 /// The state of a node at a log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeAt {
+pub struct PastNodeView {
     /// The node's ID.
     pub id: u64,
     /// The log index at which the node's process had started.
@@ -90,7 +90,7 @@ pub struct NodeAt {
 
 /// The state of a quota at a log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QuotaAt {
+pub struct PastQuotaView {
     /// The quota's owner: `key:ID`, `user:ID` or `team:ID`.
     pub scope: String,
     /// The name of the quota.
@@ -122,10 +122,11 @@ impl Capacity {
         let from = from.unwrap_or_else(|| (group.applied_index() + 1).saturating_sub(last));
         let events = match group.events(from, most, wait).await {
             // If fewer than `last` entries remain in the log, return all of them.
-            Err(PastUnavailable::Purged { lowest, .. }) if last > 0 => group.events(lowest, most, wait).await,
+            Err(HistoryError::Purged { lowest, .. }) if last > 0 => group.events(lowest, most, wait).await,
             events => events,
         };
-        let events: Vec<EventView> = events.map_err(refusal)?.into_iter().map(|event| self.event_view(event)).collect();
+        let events: Vec<EventView> =
+            events.map_err(to_admin_error)?.into_iter().map(|event| self.event_view(event)).collect();
         let next = events.last().map_or(from, |event| event.index + 1);
         Ok(EventPage { events, next })
     }
@@ -134,9 +135,9 @@ impl Capacity {
     ///
     /// # Errors
     /// Returns the same errors as [`Self::events_since`].
-    pub(crate) async fn ledger_at(&self, index: u64) -> Result<LedgerAt, AdminError> {
-        let past = self.leader.group().at(index).await.map_err(refusal)?;
-        Ok(self.shown_at(index, &past))
+    pub(crate) async fn ledger_at(&self, index: u64) -> Result<PastLedgerView, AdminError> {
+        let past = self.leader.group().state_at(index).await.map_err(to_admin_error)?;
+        Ok(self.past_view(index, &past))
     }
 
     /// Returns the index of the last entry that had been applied at `wall_us`, based on this node's estimate of entry
@@ -147,14 +148,14 @@ impl Capacity {
     pub(crate) async fn index_at(&self, wall_us: u64) -> Result<u64, AdminError> {
         let group = self.leader.group();
         let first = match group.events(0, 1, Duration::ZERO).await {
-            Err(PastUnavailable::Purged { lowest, .. }) => lowest,
-            other => other.map_err(refusal)?.first().map_or(0, |event| event.index),
+            Err(HistoryError::Purged { lowest, .. }) => lowest,
+            other => other.map_err(to_admin_error)?.first().map_or(0, |event| event.index),
         };
         // Entries that only record a new leader have no timestamp, so use the next entry's timestamp.
         let time_of = async |index: u64| -> Result<Option<u64>, AdminError> {
-            let events = group.events(index, TIMED_WITHIN, Duration::ZERO).await.map_err(refusal)?;
+            let events = group.events(index, TIMESTAMP_SCAN_MAX, Duration::ZERO).await.map_err(to_admin_error)?;
             Ok(events.iter().find_map(|event| match &event.what {
-                What::Ops(entry) => Some(self.wall_us(entry.stamp)),
+                EventPayload::Ops(entry) => Some(self.wall_us(entry.stamp)),
                 _ => None,
             }))
         };
@@ -178,8 +179,8 @@ impl Capacity {
     }
 
     /// Formats ledger time as this node's estimate of the wall-clock time.
-    fn wall(&self, stamp: Stamp) -> String {
-        moment(self.wall_us(stamp))
+    fn format_wall_time(&self, stamp: Stamp) -> String {
+        rfc3339(self.wall_us(stamp))
     }
 
     fn wall_us(&self, stamp: Stamp) -> u64 {
@@ -190,29 +191,29 @@ impl Capacity {
         let Event { index, term, what } = event;
         let view = EventView { index, term, ..EventView::default() };
         match what {
-            What::Leads => EventView { ops: vec![json!({ "op": "term", "term": term })], ..view },
-            What::Members(members) => {
+            EventPayload::Leads => EventView { ops: vec![json!({ "op": "term", "term": term })], ..view },
+            EventPayload::Members(members) => {
                 let shown = members.iter().map(|(id, addr, votes)| json!({ "id": id, "addr": addr, "votes": votes }));
                 EventView { ops: vec![json!({ "op": "members", "members": shown.collect::<Vec<_>>() })], ..view }
             }
-            What::Ops(entry) => {
-                let ops = entry.ops.iter().map(|op| readable(serde_json::to_value(op).unwrap_or(Value::Null)));
-                let time = Some(self.wall(entry.stamp));
+            EventPayload::Ops(entry) => {
+                let ops = entry.ops.iter().map(|op| humanize(serde_json::to_value(op).unwrap_or(Value::Null)));
+                let time = Some(self.format_wall_time(entry.stamp));
                 let void = entry.proposer_term != term;
                 EventView { time, void, ops: ops.collect(), ..view }
             }
         }
     }
 
-    fn shown_at(&self, index: u64, past: &Past) -> LedgerAt {
+    fn past_view(&self, index: u64, past: &HistoricalState) -> PastLedgerView {
         let state = past.state();
-        let quotas = state.quotas_behind(None, QUOTAS_MAX);
+        let quotas = state.quotas_after(None, QUOTAS_MAX);
         let circuits = state.circuits().map(|(target, circuit)| circuits::view(target, Some(circuit), state.stamp()));
-        LedgerAt {
+        PastLedgerView {
             index,
             digest: past.digest().to_string(),
             snapshot_index: past.snapshot,
-            time: self.wall(state.stamp()),
+            time: self.format_wall_time(state.stamp()),
             pools: state.pools(state.stamp()).iter().map(pool).collect(),
             nodes: state.nodes().map(|(id, _)| node(state, id)).collect(),
             more_quotas: quotas.len() == QUOTAS_MAX,
@@ -223,12 +224,10 @@ impl Capacity {
     }
 }
 
-fn refusal(error: PastUnavailable) -> AdminError {
+fn to_admin_error(error: HistoryError) -> AdminError {
     match error {
-        PastUnavailable::Purged { .. } | PastUnavailable::ToCome { .. } => {
-            AdminError::invalid("index", error.to_string())
-        }
-        PastUnavailable::Io(cause) => {
+        HistoryError::Purged { .. } | HistoryError::ToCome { .. } => AdminError::invalid("index", error.to_string()),
+        HistoryError::Io(cause) => {
             tracing::error!(%cause, "failed to read the event log for an admin request");
             AdminError::Internal
         }
@@ -242,25 +241,25 @@ fn pool(pool: &ledger::state::PoolView) -> PoolView {
         in_flight: pool.permits_out,
         waiting: 0,
     };
-    let mut view = PoolView { version: pool.version, usage, ..PoolView::of(&pool.name, &pool.limits, None) };
+    let mut view = PoolView { version: pool.version, usage, ..PoolView::from_limits(&pool.name, &pool.limits, None) };
     view.limits.degraded_mode = pool.mode;
     view
 }
 
-fn node(state: &State, id: NodeId) -> NodeAt {
-    let who = state.who(id).unwrap_or_default();
-    let part = state.node_status(id).map_or("whole", part_name).to_owned();
-    NodeAt { id: id.0, incarnation: who.incarnation.0, epoch: who.epoch.0, part }
+fn node(state: &State, id: NodeId) -> PastNodeView {
+    let who = state.lease_id(id).unwrap_or_default();
+    let part = state.node_status(id).map_or("whole", status_name).to_owned();
+    PastNodeView { id: id.0, incarnation: who.incarnation.0, epoch: who.epoch.0, part }
 }
 
-fn quota(scope: Scope, view: &QuotaView) -> QuotaAt {
+fn quota(scope: Scope, view: &QuotaView) -> PastQuotaView {
     let scope = format::scope(scope);
     let quota = quota_name(view.kind).to_owned();
-    QuotaAt { scope, quota, limit: view.limit.most, used: view.used, pending: view.pending }
+    PastQuotaView { scope, quota, limit: view.limit.most, used: view.used, pending: view.pending }
 }
 
 /// Returns the name that operators see for a node's status in the ledger.
-pub(crate) fn part_name(part: NodeStatus) -> &'static str {
+pub(crate) fn status_name(part: NodeStatus) -> &'static str {
     match part {
         NodeStatus::Active => "whole",
         NodeStatus::Draining => "draining",

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use store::format;
 
 /// Makes a serialized operation readable. Scopes are formatted as in URLs, and hashes as hexadecimal.
-pub(crate) fn readable(value: Value) -> Value {
+pub(crate) fn humanize(value: Value) -> Value {
     match value {
         Value::Object(mut map) => {
             if let Some(scope) = scope(&map) {
@@ -17,11 +17,11 @@ pub(crate) fn readable(value: Value) -> Value {
             for (name, value) in &mut map {
                 let is_id = ["key", "request", "asked", "hash"].contains(&name.as_str());
                 let id = if is_id { bytes(value) } else { None };
-                *value = id.map_or_else(|| readable(value.take()), |id| Value::String(hex::encode(id)));
+                *value = id.map_or_else(|| humanize(value.take()), |id| Value::String(hex::encode(id)));
             }
             Value::Object(map)
         }
-        Value::Array(items) => Value::Array(items.into_iter().map(readable).collect()),
+        Value::Array(items) => Value::Array(items.into_iter().map(humanize).collect()),
         other => other,
     }
 }
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn an_operation_is_readable() {
-        let shown = |op: Op| readable(serde_json::to_value(op).unwrap());
+        let shown = |op: Op| humanize(serde_json::to_value(op).unwrap());
         let team = Scope { kind: ScopeKind::Team, id: [10; 16] };
         let revoked = shown(Op::Revoke { credential: Credential::Scope(team), until_day: 7 });
         let id = "0a".repeat(16);

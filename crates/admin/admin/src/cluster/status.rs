@@ -1,26 +1,26 @@
 //! Cluster status and membership changes for the admin API.
 
-use crate::cluster::events::part_name;
+use crate::cluster::events::status_name;
 use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
 use ledger::entry::{Op, Outcome};
 use ledger::model::{Incarnation, NodeId};
 use ledger::state::{Digest, NodeStatus};
 use ledger::time::{LEASE_US, Stamp};
-use raft::group::certificates::{Nearness, nearness};
-use raft::group::clocks::CLOSE_US;
+use raft::group::certificates::{ExpiryStatus, expiry_status};
+use raft::group::clocks::SKEW_MAX_US;
 use raft::group::{ChangeError, Member, MemberStatus, Role};
-use raft::upgrade::NotFinalized;
-use raft::{Leader, Unproposed};
+use raft::upgrade::FinalizeError;
+use raft::{Leader, ProposeError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::format::moment;
+use store::format::rfc3339;
 
-/// The maximum number of attempts to fence a node while the leader's time lags behind this node's time. `FENCE_AGAIN`
+/// The maximum number of attempts to fence a node while the leader's time lags behind this node's time. `FENCE_RETRY_DELAY`
 /// is the delay between attempts.
-const FENCE_TRIES: usize = 20;
-const FENCE_AGAIN: Duration = Duration::from_millis(200);
+const FENCE_ATTEMPTS_MAX: usize = 20;
+const FENCE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A change to the cluster's membership or leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,25 +151,27 @@ pub struct ClusterNode {
 
 impl Capacity {
     /// Returns whether this node has applied any log entry. Until then, the ledger cannot be read on this node.
-    pub(crate) fn knows_the_ledger(&self) -> bool {
+    pub(crate) fn has_ledger_state(&self) -> bool {
         self.leader.group().applied_index() > 0
     }
 
     /// Encodes this node's copy of the ledger and `files` as a backup file that can be restored.
     pub(crate) async fn backup(&self, files: BTreeMap<String, Vec<u8>>) -> Result<Vec<u8>, AdminError> {
-        if !self.knows_the_ledger() {
+        if !self.has_ledger_state() {
             return Err(AdminError::NothingKnown);
         }
         let backup = self.leader.group().backup().await;
-        backup.map(|backup| backup.with(files).encode()).map_err(|error| AdminError::Unavailable(error.to_string()))
+        backup
+            .map(|backup| backup.with_files(files).encode())
+            .map_err(|error| AdminError::Unavailable(error.to_string()))
     }
 
     /// Applies a change to the cluster and returns the resulting status.
-    pub(crate) async fn change_group(&self, change: ClusterChange) -> Result<ClusterStatus, AdminError> {
+    pub(crate) async fn change_cluster(&self, change: ClusterChange) -> Result<ClusterStatus, AdminError> {
         let group = self.leader.group();
-        let changed = |index: Result<u64, ChangeError>| index.map(drop).map_err(refusal);
+        let changed = |index: Result<u64, ChangeError>| index.map(drop).map_err(to_admin_error);
         match change {
-            ClusterChange::Finalize => self.leader.finalize().await.map(drop).map_err(not_finalized),
+            ClusterChange::Finalize => self.leader.finalize().await.map(drop).map_err(finalize_error),
             ClusterChange::Drain { id, on, by } => self.drain(id, on, &by).await,
             ClusterChange::Fence { id, by } => self.fence(id, &by).await,
             ClusterChange::Add { id, addr } => changed(group.add(id, addr).await),
@@ -186,7 +188,7 @@ impl Capacity {
 
     /// Drains a node so that it releases its capacity, or returns the node to service.
     async fn drain(&self, id: u64, on: bool, by: &str) -> Result<(), AdminError> {
-        self.known(id)?;
+        self.node_lease(id)?;
         let stays = |member: &Member| member.role == Role::Voter && member.id != id && !self.is_leaving(member.id);
         let someone =
             self.leader.group().survey().await.iter().any(|(member, standing)| standing.is_some() && stays(member));
@@ -200,29 +202,29 @@ impl Capacity {
 
     /// Releases the capacity that a dead node held, as soon as the node's lease has expired.
     async fn fence(&self, id: u64, by: &str) -> Result<(), AdminError> {
-        let (incarnation, ends) = self.known(id)?;
+        let (incarnation, ends) = self.node_lease(id)?;
         let answers = |(member, standing): &(Member, Option<MemberStatus>)| member.id == id && standing.is_some();
         if id == self.node.0 || self.leader.group().survey().await.iter().any(answers) {
             return Err(conflict(format!("Node {id} is still running. Stop it before you fence it.")));
         }
         let wait = ends.0.saturating_sub(self.leader.stamp().0);
         tokio::time::sleep(Duration::from_micros(wait)).await;
-        for _ in 0..FENCE_TRIES {
+        for _ in 0..FENCE_ATTEMPTS_MAX {
             let fenced = self.propose(Op::Fence { node: NodeId(id), incarnation, by: by.into() }).await?;
             let is_fenced = self.leader.with_state(|state| state.node_status(NodeId(id))) == Some(NodeStatus::Fenced);
             if fenced == Some(Outcome::Done) || is_fenced {
                 return Ok(());
             }
-            tokio::time::sleep(FENCE_AGAIN).await;
+            tokio::time::sleep(FENCE_RETRY_DELAY).await;
         }
         Err(conflict(format!("Node {id} cannot be fenced, because it has reconnected to the cluster.")))
     }
 
     /// Returns a node's incarnation in the ledger and the time at which its lease expires.
-    fn known(&self, id: u64) -> Result<(Incarnation, Stamp), AdminError> {
+    fn node_lease(&self, id: u64) -> Result<(Incarnation, Stamp), AdminError> {
         let row = self.leader.with_state(|state| {
-            let renewed = state.node(NodeId(id))?.renewed();
-            Some((state.who(NodeId(id))?.incarnation, Stamp(renewed.0 + LEASE_US)))
+            let renewed = state.node(NodeId(id))?.renewed_at();
+            Some((state.lease_id(NodeId(id))?.incarnation, Stamp(renewed.0 + LEASE_US)))
         });
         row.ok_or_else(|| {
             AdminError::Unknown(format!("Node {id} was not found. Run `gateway cluster status` to see all nodes."))
@@ -238,7 +240,7 @@ impl Capacity {
         let group = self.leader.group();
         let clocks = group.clocks();
         // If no majority agrees on the time, it is unknown which clock is wrong.
-        let is_off = clocks.off().any(|(node, _)| node == self.node.0 || !clocks.is_agreed);
+        let is_off = clocks.skewed_members().any(|(node, _)| node == self.node.0 || !clocks.is_agreed);
         let clock = is_off.then(|| clock_warning(clocks.is_agreed));
         let ends = group.certificates().iter().map(|ending| ending.ends).min();
         ends.and_then(certificate_warning).into_iter().chain(clock).collect()
@@ -256,7 +258,7 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
     let members = if thorough { group.inspect().await } else { group.survey().await };
     let metrics = group.metrics();
     let standings: Vec<&MemberStatus> = members.iter().filter_map(|(_, standing)| standing.as_ref()).collect();
-    let mark = raft::divergence::common_mark(&standings);
+    let mark = raft::divergence::common_digest_index(&standings);
     let silent = members.iter().filter(|(member, standing)| member.role == Role::Voter && standing.is_none());
     let silent = silent.map(|(member, _)| member.id).filter(|_| group.is_changing()).collect();
     ClusterStatus {
@@ -269,12 +271,12 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
         committed_index: metrics.committed.unwrap_or(0),
         applied_index: metrics.applied.unwrap_or(0),
         level: leader.with_state(ledger::state::State::level),
-        nodes: members.into_iter().map(|(member, standing)| shown_node(leader, member, standing, mark)).collect(),
+        nodes: members.into_iter().map(|(member, standing)| node_view(leader, member, standing, mark)).collect(),
     }
 }
 
 /// Builds a member's status with its digest at log index `mark`, or with its latest digest if `mark` is `None`.
-fn shown_node(leader: &Leader, member: Member, standing: Option<MemberStatus>, mark: Option<u64>) -> ClusterNode {
+fn node_view(leader: &Leader, member: Member, standing: Option<MemberStatus>, mark: Option<u64>) -> ClusterNode {
     let role = match member.role {
         Role::Voter => "voter",
         Role::Learner => "learner",
@@ -288,16 +290,16 @@ fn shown_node(leader: &Leader, member: Member, standing: Option<MemberStatus>, m
     let ends = standing.as_ref().and_then(|standing| standing.certificate_ends);
     let clock_ahead_us = standing.as_ref().and_then(|standing| standing.clock_ahead_us);
     let clock = clock_ahead_us
-        .filter(|ahead| ahead.unsigned_abs() > CLOSE_US)
+        .filter(|ahead| ahead.unsigned_abs() > SKEW_MAX_US)
         .map(|_| clock_warning(leader.group().clocks().is_agreed));
     let warnings = ends.and_then(certificate_warning).into_iter().chain(clock);
     ClusterNode {
-        certificate_ends: ends.map(|seconds| moment(seconds.saturating_mul(1_000_000))),
+        certificate_ends: ends.map(|seconds| rfc3339(seconds.saturating_mul(1_000_000))),
         clock_ahead_ms: clock_ahead_us.map(|ahead| ahead / 1_000),
         round_trip_ms: leader.group().round_trip(member.id).and_then(|time| time.as_millis().try_into().ok()),
-        refused: leader.group().refusal(member.id).filter(|_| standing.is_none()),
+        refused: leader.group().rejection(member.id).filter(|_| standing.is_none()),
         warnings: warnings.map(str::to_owned).collect(),
-        part: part.filter(|part| *part != NodeStatus::Active).map(|part| part_name(part).to_owned()),
+        part: part.filter(|part| *part != NodeStatus::Active).map(|part| status_name(part).to_owned()),
         digest: digest.map(|(_, digest)| Digest(*digest).to_string()),
         digest_index: digest.map(|(&index, _)| index),
         damaged: standing.as_ref().is_some_and(|standing| standing.is_damaged),
@@ -317,10 +319,10 @@ fn clock_warning(is_agreed: bool) -> &'static str {
 }
 
 fn certificate_warning(ends: u64) -> Option<&'static str> {
-    match nearness(ends) {
-        Nearness::Past => Some("certificate_expired"),
-        Nearness::Soon => Some("certificate_expires_soon"),
-        Nearness::Far => None,
+    match expiry_status(ends) {
+        ExpiryStatus::Past => Some("certificate_expired"),
+        ExpiryStatus::Soon => Some("certificate_expires_soon"),
+        ExpiryStatus::Far => None,
     }
 }
 
@@ -328,19 +330,19 @@ fn conflict(problem: String) -> AdminError {
     AdminError::Conflict { field: "member".to_owned(), problem }
 }
 
-fn not_finalized(error: NotFinalized) -> AdminError {
+fn finalize_error(error: FinalizeError) -> AdminError {
     match error {
-        NotFinalized::Silent(_) | NotFinalized::Nothing { .. } => {
+        FinalizeError::Silent(_) | FinalizeError::Nothing { .. } => {
             AdminError::Conflict { field: "level".to_owned(), problem: error.to_string() }
         }
-        NotFinalized::Unproposed(Unproposed::Indeterminate) => {
+        FinalizeError::Unproposed(ProposeError::Indeterminate) => {
             AdminError::Indeterminate("Run `gateway cluster upgrade status` before you try again.".to_owned())
         }
-        NotFinalized::Unproposed(_) => AdminError::Unavailable("the ledger".to_owned()),
+        FinalizeError::Unproposed(_) => AdminError::Unavailable("the ledger".to_owned()),
     }
 }
 
-fn refusal(error: ChangeError) -> AdminError {
+fn to_admin_error(error: ChangeError) -> AdminError {
     match error {
         ChangeError::NoLeader => AdminError::Unavailable("the leader of the group".to_owned()),
         ChangeError::Refused(problem) => AdminError::Conflict { field: "member".to_owned(), problem },

@@ -1,6 +1,6 @@
 //! Findings about cloud access tokens that cannot be renewed. A failure is reported while the old token is still valid.
 
-use crate::doctor::findings::{Found, found};
+use crate::doctor::findings::{KeyedFinding, new_finding};
 use crate::doctor::impact::{Availability, token_failure};
 use crate::format::elapsed;
 use engine::App;
@@ -10,7 +10,7 @@ use gateway_config::Auth;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns one finding for each of this node's cloud identities whose last token renewal failed.
-pub(crate) fn of_clouds(app: &App) -> Vec<Found> {
+pub(crate) fn check_cloud_tokens(app: &App) -> Vec<KeyedFinding> {
     let pools = app.pools.all();
     let mut failing: BTreeMap<String, (Auth, RenewalFailure, Vec<&Pool>)> = BTreeMap::new();
     for pool in &pools {
@@ -52,7 +52,7 @@ pub(crate) fn of_clouds(app: &App) -> Vec<Found> {
              30 s"
         );
         let is_critical = left.is_none() && impact.is_outage();
-        found("cloud_token", &format!("{name} at node {node}"), is_critical, [what, hits, next])
+        new_finding("cloud_token", &format!("{name} at node {node}"), is_critical, [what, hits, next])
     };
     failing.into_iter().map(finding).collect()
 }

@@ -5,21 +5,21 @@
 //! a majority is never reported as down.
 
 use crate::cluster::status::{ClusterNode, ClusterStatus, survey};
-use crate::doctor::findings::{Found, found, merged};
+use crate::doctor::findings::{KeyedFinding, merge, new_finding};
 use crate::peers::{self, PeerCall};
 use engine::active_findings::Finding;
 use raft::Leader;
 use raft::group::membership_check::Contact;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The maximum time that a peer can take to survey the cluster. The exchange adds the measured round trip.
-const REACHED_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 const NODE_DOWN: &str = "node_down";
 const PEERS_UNREACHABLE: &str = "peers_unreachable";
-const RENEW: &str = "Renew the certificates with `certificates.sh renew`. Until then, the nodes will reject \
+const RENEWAL_ADVICE: &str = "Renew the certificates with `certificates.sh renew`. Until then, the nodes will reject \
     connections from each other";
 
 /// Surveys the cluster and returns the findings about its nodes.
@@ -33,16 +33,16 @@ pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
     if status.reaches_majority() && status.nodes.iter().any(|node| !node.alive) {
         let witnesses = status.nodes.iter().filter(|node| node.alive && node.id != status.node_id);
         let witnesses = witnesses.map(|node| node.id).collect();
-        let reports = peers::ask_nodes::<Vec<u64>>(leader, witnesses, PeerCall::ReachableNodes, REACHED_WITHIN).await;
+        let reports = peers::query_nodes::<Vec<u64>>(leader, witnesses, PeerCall::ReachableNodes, PEER_TIMEOUT).await;
         reached_by_peers.extend(reports.into_iter().filter_map(|(_, reached)| reached).flatten());
     }
-    let now = moment(base::clock::wall_us());
+    let now = rfc3339(base::clock::wall_us());
     let all = evaluate(&status, &reached_by_peers).into_iter();
     all.map(|(_, finding)| Finding { since: now.clone(), ..finding }).collect()
 }
 
 /// Returns the members that respond to this node, including the node itself.
-pub(crate) async fn reached(leader: &Leader) -> Vec<u64> {
+pub(crate) async fn reachable_nodes(leader: &Leader) -> Vec<u64> {
     let members = leader.group().survey().await.into_iter();
     members.filter(|(_, status)| status.is_some()).map(|(member, _)| member.id).collect()
 }
@@ -65,12 +65,12 @@ pub fn merge_reports(findings: Vec<Finding>, running: &BTreeSet<u64>) -> Vec<Fin
             _ => Some((finding.about.clone(), finding)),
         }
     });
-    let mut all = merged(corrected.collect(), Vec::new());
+    let mut all = merge(corrected.collect(), Vec::new());
     all.sort_by(|a, b| a.rank().cmp(&b.rank()));
     all
 }
 
-fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Found> {
+fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<KeyedFinding> {
     let has_majority = status.reaches_majority();
     let is_down = |node: &ClusterNode| has_majority && !node.alive && !reached_by_peers.contains(&node.id);
     let has_expired_certificate =
@@ -82,7 +82,7 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Fou
         let next = "Start the missing node or restore its network connection. The change will then complete \
             automatically"
             .to_owned();
-        all.push(found("change_waits", "", false, [what, hits, next]));
+        all.push(new_finding("change_waits", "", false, [what, hits, next]));
     }
     for node in &status.nodes {
         all.extend(rejected_connection(status.node_id, node, is_down(node)));
@@ -92,7 +92,7 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Fou
         if node.damaged {
             let what = format!("The cluster state stored on node {} is corrupted", node.id);
             let next = format!("Remove the node with `gateway cluster remove {}`, then add a replacement", node.id);
-            all.push(found(
+            all.push(new_finding(
                 "node_damaged",
                 &node.id.to_string(),
                 true,
@@ -109,12 +109,12 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Fou
     all
 }
 
-fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> Found {
+fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> KeyedFinding {
     let ClusterNode { id, addr, .. } = node;
     let what = format!("Node {id} at {addr} does not respond to the rest of the cluster");
     let hits = "Requests sent to this node fail. Losing another node may stop the cluster".to_owned();
     let next = if has_expired_certificate {
-        RENEW.to_owned()
+        RENEWAL_ADVICE.to_owned()
     } else {
         format!(
             "If its process is stopped, start it. If it is running, restore its network connection to the other \
@@ -122,21 +122,21 @@ fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> Found {
              cluster remove {id}`"
         )
     };
-    found(NODE_DOWN, &id.to_string(), false, [what, hits, next])
+    new_finding(NODE_DOWN, &id.to_string(), false, [what, hits, next])
 }
 
-fn node_cut_off(id: u64) -> Found {
+fn node_cut_off(id: u64) -> KeyedFinding {
     let what = format!("node {id} is running, but the rest of the cluster cannot reach it");
     let hits = format!("Requests sent to node {id} may fail. The other nodes still have a majority");
     let next = format!(
         "Check the firewall rules, `peer.listen`, `peer.via` and the certificates between node {id} and the other \
          nodes. The node will rejoin automatically"
     );
-    found("node_cut_off", &id.to_string(), false, [what, hits, next])
+    new_finding("node_cut_off", &id.to_string(), false, [what, hits, next])
 }
 
 /// Reports nodes that the observer misses although nothing shows that they are down.
-fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expired_certificate: bool) -> Found {
+fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expired_certificate: bool) -> KeyedFinding {
     let missed = node_list(missed);
     let [what, hits, next] = if has_majority {
         [
@@ -155,30 +155,35 @@ fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expi
             ),
         ]
     };
-    let next = if has_expired_certificate { RENEW.to_owned() } else { next };
-    found(PEERS_UNREACHABLE, &observer.to_string(), false, [what, hits, next])
+    let next = if has_expired_certificate { RENEWAL_ADVICE.to_owned() } else { next };
+    new_finding(PEERS_UNREACHABLE, &observer.to_string(), false, [what, hits, next])
 }
 
 /// Reports a connection that failed because of a certificate or a version. Either side can be the cause, unless the node is down for the
 /// whole cluster.
-fn rejected_connection(observer: u64, node: &ClusterNode, is_down: bool) -> Option<Found> {
+fn rejected_connection(observer: u64, node: &ClusterNode, is_down: bool) -> Option<KeyedFinding> {
     let reason = node.refused.as_ref()?;
     let id = node.id;
     Some(if is_down {
         let what = format!("The cluster rejects connections with node {id}: {reason}");
         let next = "Fix the node's certificate or upgrade its version. `gateway cluster status` shows both".to_owned();
-        found("node_refused", &id.to_string(), true, [what, "Requests sent to this node may fail".to_owned(), next])
+        new_finding(
+            "node_refused",
+            &id.to_string(),
+            true,
+            [what, "Requests sent to this node may fail".to_owned(), next],
+        )
     } else {
         let what = format!("node {observer} cannot connect to node {id}: {reason}");
         let hits = format!("Requests sent to node {observer} may fail");
         let next =
             format!("Check the certificate, `peer.ca` and the version on node {observer}, and then on node {id}");
-        found("node_refused", &format!("{observer} to {id}"), true, [what, hits, next])
+        new_finding("node_refused", &format!("{observer} to {id}"), true, [what, hits, next])
     })
 }
 
-fn node_warning(id: u64, warning: &str) -> Option<Found> {
-    const CONNECTIONS: &str = "Nodes cannot connect to each other with an expired certificate";
+fn node_warning(id: u64, warning: &str) -> Option<KeyedFinding> {
+    const CONNECTION_IMPACT: &str = "Nodes cannot connect to each other with an expired certificate";
     let [what, hits, next] = match warning {
         "clock_off" | "clocks_differ" => [
             "has a clock that differs from the clocks of the other nodes",
@@ -187,18 +192,18 @@ fn node_warning(id: u64, warning: &str) -> Option<Found> {
         ],
         "certificate_expired" => [
             "has an expired certificate or CA certificate",
-            CONNECTIONS,
+            CONNECTION_IMPACT,
             "Renew the certificates with `certificates.sh renew`",
         ],
         "certificate_expires_soon" => [
             "has a certificate or CA certificate that expires soon",
-            CONNECTIONS,
+            CONNECTION_IMPACT,
             "Renew the certificates with `certificates.sh renew`",
         ],
         _ => return None,
     };
     let texts = [format!("Node {id} {what}"), hits.to_owned(), next.to_owned()];
-    Some(found(warning, &id.to_string(), warning == "certificate_expired", texts))
+    Some(new_finding(warning, &id.to_string(), warning == "certificate_expired", texts))
 }
 
 fn node_list(ids: &[u64]) -> String {

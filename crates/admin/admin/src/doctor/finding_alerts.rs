@@ -5,8 +5,8 @@
 //! sends a heartbeat once a minute, to show that the cluster is healthy enough to send one.
 
 use crate::doctor::cluster_findings;
-use crate::doctor::findings::{Found, merged};
-use crate::doctor::monitor::found_here;
+use crate::doctor::findings::{KeyedFinding, merge};
+use crate::doctor::monitor::local_findings;
 use crate::peers::{self, PeerCall};
 use base::clock;
 use engine::App;
@@ -20,21 +20,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-const BEAT_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The time for which a warning must persist before it is sent. Shorter problems resolve without intervention.
-const LASTS: Duration = Duration::from_secs(60);
+const WARNING_DELAY: Duration = Duration::from_secs(60);
 /// The time for which a critical finding must persist. It is shorter because users are already affected.
-const CRITICAL_LASTS: Duration = Duration::from_secs(15);
+const CRITICAL_DELAY: Duration = Duration::from_secs(15);
 /// The time for which a finding must be absent before it counts as resolved.
-const OVER_AFTER: Duration = Duration::from_secs(30);
+const RESOLVED_AFTER: Duration = Duration::from_secs(30);
 /// The maximum number of alerts that are queued while the webhook does not accept them.
-const WAITING_MAX: usize = 100;
+const QUEUED_MAX: usize = 100;
 /// The maximum time that another node can take to report its findings. The exchange adds the measured round trip.
-const ASKED_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A finding and its alert state.
-struct Watched {
+struct TrackedFinding {
     finding: Finding,
     first: Duration,
     last: Duration,
@@ -44,15 +44,15 @@ struct Watched {
 
 /// The tracked findings, by kind and subject.
 #[derive(Default)]
-struct Watch(BTreeMap<(String, String), Watched>);
+struct FindingTracker(BTreeMap<(String, String), TrackedFinding>);
 
-impl Watch {
+impl FindingTracker {
     /// Records the current findings and returns the alerts to send. The flag is `true` for a resolved finding.
-    fn look(&mut self, found: Vec<Finding>, now: Duration) -> Vec<(bool, Finding)> {
+    fn update(&mut self, found: Vec<Finding>, now: Duration) -> Vec<(bool, Finding)> {
         for finding in found {
             // The message contains numbers that change, so the subject identifies the finding.
             let place = (finding.kind.clone(), finding.about.clone());
-            let known = self.0.entry(place).or_insert_with(|| Watched {
+            let known = self.0.entry(place).or_insert_with(|| TrackedFinding {
                 finding: finding.clone(),
                 first: now,
                 last: now,
@@ -68,7 +68,7 @@ impl Watch {
             let is_critical = watched.finding.severity == "critical";
             // A warning that becomes critical is sent again, as when a model's fallback fails too.
             let is_new = if is_critical { !watched.is_told_as_critical } else { !watched.is_told };
-            let lasts = if is_critical { CRITICAL_LASTS } else { LASTS };
+            let lasts = if is_critical { CRITICAL_DELAY } else { WARNING_DELAY };
             if is_new && now - watched.first >= lasts {
                 watched.is_told = true;
                 watched.is_told_as_critical = is_critical;
@@ -76,7 +76,7 @@ impl Watch {
             }
         }
         self.0.retain(|_, watched| {
-            let is_over = now - watched.last >= OVER_AFTER;
+            let is_over = now - watched.last >= RESOLVED_AFTER;
             if is_over && watched.is_told {
                 told.push((true, watched.finding.clone()));
             }
@@ -107,41 +107,47 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
 }
 
 async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter) {
-    let mut watch = Watch::default();
+    let mut watch = FindingTracker::default();
     let mut waiting = VecDeque::new();
     let mut beats_at = Duration::ZERO;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let leads = leader.group().leadership().borrow().is_leader && app.board.is_confirmed();
-        if leads && webhook.takes_heartbeats() && clock::boot() >= beats_at {
-            beats_at = clock::boot() + BEAT_EVERY;
-            if let Err(cause) = webhook.beat().await {
+        if leads && webhook.has_heartbeat_url() && clock::boot() >= beats_at {
+            beats_at = clock::boot() + HEARTBEAT_INTERVAL;
+            if let Err(cause) = webhook.send_heartbeat().await {
                 tracing::warn!(cause, "failed to send the heartbeat");
             }
         }
         // A follower leaves alerting to the leader.
-        let tells = webhook.takes_alerts() && (leads || !app.board.is_confirmed());
+        let tells = webhook.has_alert_url() && (leads || !app.board.is_confirmed());
         if !tells {
             waiting.clear();
-            watch = Watch::default();
+            watch = FindingTracker::default();
             reporter.skip();
             continue;
         }
-        tell(app, leader, webhook, &mut watch, &mut waiting).await;
+        send_alerts(app, leader, webhook, &mut watch, &mut waiting).await;
         reporter.report(&if waiting.is_empty() { Ok(()) } else { Err("the webhook did not accept an alert") });
     }
 }
 
-async fn tell(app: &App, leader: &Leader, webhook: &Webhook, watch: &mut Watch, waiting: &mut VecDeque<Value>) {
+async fn send_alerts(
+    app: &App,
+    leader: &Leader,
+    webhook: &Webhook,
+    watch: &mut FindingTracker,
+    waiting: &mut VecDeque<Value>,
+) {
     let (own, others, nodes) = tokio::join!(
-        found_here(app),
-        peers::ask::<Vec<Found>>(leader, PeerCall::Findings, ASKED_WITHIN),
+        local_findings(app),
+        peers::query_all::<Vec<KeyedFinding>>(leader, PeerCall::Findings, PEER_TIMEOUT),
         cluster_findings::collect(leader)
     );
-    let mut found = merged(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
+    let mut found = merge(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
     found.extend(nodes);
     let cluster = leader.group().cluster_id().map(hex::encode).unwrap_or_default();
-    let told = watch.look(found, clock::boot());
+    let told = watch.update(found, clock::boot());
     waiting.extend(told.iter().map(|(is_over, finding)| alert(&cluster, *is_over, finding)));
     while let Some(alert) = waiting.front() {
         if let Err(cause) = webhook.send(alert).await {
@@ -151,7 +157,7 @@ async fn tell(app: &App, leader: &Leader, webhook: &Webhook, watch: &mut Watch, 
         waiting.pop_front();
     }
     // When the queue overflows, drop the oldest alerts, which are the least useful.
-    waiting.drain(..waiting.len().saturating_sub(WAITING_MAX));
+    waiting.drain(..waiting.len().saturating_sub(QUEUED_MAX));
 }
 
 #[cfg(test)]
@@ -161,32 +167,32 @@ mod tests {
     #[test]
     fn a_persistent_finding_is_sent_once_and_again_when_resolved() {
         let finding = |severity: &str| Finding { kind: "x".into(), severity: severity.into(), ..Finding::default() };
-        let mut watch = Watch::default();
+        let mut watch = FindingTracker::default();
         let at = Duration::from_secs;
         let kinds = |told: Vec<(bool, Finding)>| told.into_iter().map(|(is_over, _)| is_over).collect::<Vec<_>>();
-        assert_eq!(kinds(watch.look(vec![finding("warning")], at(0))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.look(vec![finding("warning")], at(59))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.look(vec![finding("warning")], at(60))), [false]);
-        assert_eq!(kinds(watch.look(vec![finding("warning")], at(65))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.look(Vec::new(), at(94))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.look(Vec::new(), at(95))), [true]);
+        assert_eq!(kinds(watch.update(vec![finding("warning")], at(0))), [] as [bool; 0]);
+        assert_eq!(kinds(watch.update(vec![finding("warning")], at(59))), [] as [bool; 0]);
+        assert_eq!(kinds(watch.update(vec![finding("warning")], at(60))), [false]);
+        assert_eq!(kinds(watch.update(vec![finding("warning")], at(65))), [] as [bool; 0]);
+        assert_eq!(kinds(watch.update(Vec::new(), at(94))), [] as [bool; 0]);
+        assert_eq!(kinds(watch.update(Vec::new(), at(95))), [true]);
         // A short-lived finding is never sent, and a critical finding is sent early.
-        assert_eq!(kinds(watch.look(vec![finding("critical")], at(100))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.look(Vec::new(), at(131))), [] as [bool; 0]);
-        watch.look(vec![finding("critical")], at(200));
-        assert_eq!(kinds(watch.look(vec![finding("critical")], at(215))), [false]);
+        assert_eq!(kinds(watch.update(vec![finding("critical")], at(100))), [] as [bool; 0]);
+        assert_eq!(kinds(watch.update(Vec::new(), at(131))), [] as [bool; 0]);
+        watch.update(vec![finding("critical")], at(200));
+        assert_eq!(kinds(watch.update(vec![finding("critical")], at(215))), [false]);
     }
 
     #[test]
     fn a_warning_that_becomes_critical_is_sent_again_and_every_message_has_the_same_id() {
-        let mut watch = Watch::default();
+        let mut watch = FindingTracker::default();
         let mut sent = Vec::new();
         let severities = ["warning", "warning", "critical", "warning", "critical", ""];
         for (minute, severity) in (0..).zip(severities) {
             let finding =
                 Finding { severity: severity.into(), since: format!("minute {minute}"), ..Finding::default() };
             let found = if severity.is_empty() { Vec::new() } else { vec![finding] };
-            let told = watch.look(found, Duration::from_secs(60 * minute));
+            let told = watch.update(found, Duration::from_secs(60 * minute));
             sent.extend(told.iter().map(|(is_over, finding)| alert("cluster", *is_over, finding)));
         }
         let states: Vec<_> = sent.iter().map(|alert| json!([alert["state"], alert["severity"]])).collect();

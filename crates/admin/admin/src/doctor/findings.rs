@@ -2,42 +2,42 @@
 
 mod overload;
 
-use crate::format::{capitalized, elapsed};
-use crate::limits::capacity::{DRAINED, LEFT, REMOVED};
+use crate::format::{capitalize, elapsed};
+use crate::limits::capacity::{DRAINED_REASON, LEFT_REASON, REMOVED_REASON};
 use crate::{cluster::config_drift, cluster::database_check, limits::burn_rate};
 use base::format::plural;
 use engine::App;
 use engine::active_findings::Finding;
-use engine::duplicate_instances::Doubles;
+use engine::duplicate_instances::DuplicateInstances;
 use engine::limit_status::{Health, Queue};
-use engine::rejected_requests::RefusedRequest;
+use engine::rejected_requests::RejectedRequest;
 use ledger::model::{Scope, ScopeKind};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
-use store::format::{self, word};
+use store::format::{self, shell_quote};
 
 /// The period within which a rejection counts as current.
-const LATELY_US: u64 = 60_000_000;
-/// The number of rejections within `LATELY_US` at which a key's client is considered to be in a retry loop.
-const LOOPS_FROM: u64 = 20;
+const RECENT_WINDOW_US: u64 = 60_000_000;
+/// The number of rejections within `RECENT_WINDOW_US` at which a key's client is considered to be in a retry loop.
+const RETRY_LOOP_THRESHOLD: u64 = 20;
 /// The time for which a past incident on a node is reported.
-const TOLD_FOR: Duration = Duration::from_secs(600);
+const INCIDENT_RETENTION: Duration = Duration::from_secs(600);
 /// The usage, in thousandths of a limit, at which the limit is considered the cause of queuing.
-const FULL_FROM: u64 = 500;
+const SATURATED_PERMILLE: u64 = 500;
 /// The queue time after which another cause is reported if no limit is close to being reached.
-const NOT_FULL_AFTER: Duration = Duration::from_secs(5);
+const UNEXPLAINED_WAIT_MIN: Duration = Duration::from_secs(5);
 /// The percentage of free disk space below which a node is about to stop.
-const DISK_LEFT_PERCENT: u64 = 5;
+const LOW_DISK_PERCENT: u64 = 5;
 
 /// The longest round trip between nodes that the longest election timeouts support.
 const ROUND_TRIP_MS_MAX: u128 = 350;
 
 /// A finding together with its subject.
-pub(crate) type Found = (String, Finding);
+pub(crate) type KeyedFinding = (String, Finding);
 
-pub(crate) fn found(kind: &str, about: &str, is_critical: bool, texts: [String; 3]) -> Found {
-    let [what, hits, next] = texts.map(|text| capitalized(&text));
+pub(crate) fn new_finding(kind: &str, about: &str, is_critical: bool, texts: [String; 3]) -> KeyedFinding {
+    let [what, hits, next] = texts.map(|text| capitalize(&text));
     let severity = if is_critical { "critical" } else { "warning" }.to_owned();
     (
         about.to_owned(),
@@ -46,20 +46,20 @@ pub(crate) fn found(kind: &str, about: &str, is_critical: bool, texts: [String; 
 }
 
 /// Formats a scope in the form that CLI commands accept, using its name if known.
-pub(crate) fn named(scope: Scope, name: Option<&String>) -> String {
+pub(crate) fn scope_argument(scope: Scope, name: Option<&String>) -> String {
     name.map_or_else(|| format::scope(scope), |name| format!("{}:{name}", format::kind(scope.kind)))
 }
 
 /// Returns a scope as a sentence names it: `team "search"`.
-pub(crate) fn described(scope: Scope, name: Option<&String>) -> String {
+pub(crate) fn describe_scope(scope: Scope, name: Option<&String>) -> String {
     let name = name.cloned().unwrap_or_else(|| hex::encode(scope.id));
     format!("{} \"{name}\"", format::kind(scope.kind))
 }
 
 /// Merges this node's findings with those that only other nodes report. A finding from a node that called the provider
 /// is preferred, because that node knows the cause of the failure.
-pub(crate) fn merged(own: Vec<Found>, others: Vec<Found>) -> Vec<Finding> {
-    let place = |(about, finding): &Found| {
+pub(crate) fn merge(own: Vec<KeyedFinding>, others: Vec<KeyedFinding>) -> Vec<Finding> {
+    let place = |(about, finding): &KeyedFinding| {
         let about = if about.is_empty() { &finding.what } else { about };
         (finding.kind.clone(), about.clone())
     };
@@ -78,26 +78,26 @@ pub(crate) fn merged(own: Vec<Found>, others: Vec<Found>) -> Vec<Finding> {
 }
 
 /// Returns the findings about this node, its stores and its clients.
-pub(crate) fn of_itself(app: &App) -> Vec<Found> {
-    let mut all = of_node(app);
-    all.extend(of_distances(app));
-    all.extend(of_doubles(app));
-    all.extend(of_notices(app));
-    all.extend(of_the_past(app));
-    all.extend(of_stores(app));
-    all.extend(overload::of_overload(app));
-    all.extend(of_requests(app));
+pub(crate) fn check_local(app: &App) -> Vec<KeyedFinding> {
+    let mut all = check_node(app);
+    all.extend(check_peer_latency(app));
+    all.extend(check_duplicates(app));
+    all.extend(check_notices(app));
+    all.extend(check_incidents(app));
+    all.extend(check_stores(app));
+    all.extend(overload::check_overload(app));
+    all.extend(check_requests(app));
     all
 }
 
 /// Returns this node's name for use as a finding's subject, because several nodes can have the same problem.
-fn name(app: &App) -> String {
+fn node_subject(app: &App) -> String {
     format!("node {}", app.node.to_str().unwrap_or_default())
 }
 
-fn of_node(app: &App) -> Vec<Found> {
+fn check_node(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
-    let node = name(app);
+    let node = node_subject(app);
     let text = |texts: [&str; 3]| texts.map(str::to_owned);
     if app.journal.has_failed() {
         let what = format!("{node} cannot write its usage journal, because its disk is full or has failed");
@@ -107,9 +107,9 @@ fn of_node(app: &App) -> Vec<Found> {
             "Free up space on the disk that contains `data_dir` (check with `df -h`). The node will then resume \
              automatically, or be restarted by its supervisor",
         ];
-        all.push(found("disk_full", &node, true, text(texts)));
+        all.push(new_finding("disk_full", &node, true, text(texts)));
     } else if let Some((free, size)) = app.journal.disk()
-        && free < size / 100 * DISK_LEFT_PERCENT
+        && free < size / 100 * LOW_DISK_PERCENT
     {
         let what = format!("{node} has only {} MiB of free space on the disk that contains `data_dir`", free >> 20);
         let texts = [
@@ -117,30 +117,30 @@ fn of_node(app: &App) -> Vec<Found> {
             "None yet. If the disk fills up, the node will reject all requests",
             "Free up disk space (check with `df -h`)",
         ];
-        all.push(found("disk_nearly_full", &node, false, text(texts)));
+        all.push(new_finding("disk_nearly_full", &node, false, text(texts)));
     }
     let next = "Run `gateway cluster status` to list the unreachable nodes. Start any that are stopped. If they are \
         running, restore the network connection";
     match app.board.health() {
         // A drained node still serves the requests that reach it.
-        Health::NotReady(DRAINED) => {
+        Health::NotReady(DRAINED_REASON) => {
             let what = format!("{node} is not ready, because it is being drained");
             let id = app.node.to_str().unwrap_or_default();
             let next = format!("Stop the node, or return it to service with `gateway cluster drain {id} --undo`");
             let hits = "None. Load balancers send requests to the other nodes";
-            all.push(found("not_ready", &node, false, text([&what, hits, &next])));
+            all.push(new_finding("not_ready", &node, false, text([&what, hits, &next])));
         }
         Health::NotReady(reason) => {
             let what = format!("{node} is not ready: {reason}");
             let next = match reason {
-                REMOVED => {
+                REMOVED_REASON => {
                     "Stop the node. To bring it back, empty its data directory and add it with a new ID (`gateway \
                      init --join`)"
                 }
-                LEFT => "Check the node's log for the cause, fix it, and restart the node",
+                LEFT_REASON => "Check the node's log for the cause, fix it, and restart the node",
                 _ => next,
             };
-            all.push(found(
+            all.push(new_finding(
                 "not_ready",
                 &node,
                 true,
@@ -151,7 +151,7 @@ fn of_node(app: &App) -> Vec<Found> {
             let what =
                 format!("{node} cannot reach a majority of the cluster, and is running in degraded mode ({mode})");
             let hits = format!("Requests sent to {node} are handled according to each model's `degraded_mode`");
-            all.push(found("no_majority", &node, true, text([&what, &hits, next])));
+            all.push(new_finding("no_majority", &node, true, text([&what, &hits, next])));
         }
         Health::Ready => {}
     }
@@ -159,7 +159,7 @@ fn of_node(app: &App) -> Vec<Found> {
 }
 
 /// Reports nodes that are too far away for reliable elections. Both nodes of a pair report the same finding.
-fn of_distances(app: &App) -> Vec<Found> {
+fn check_peer_latency(app: &App) -> Vec<KeyedFinding> {
     let own: u64 = app.node.to_str().ok().and_then(|id| id.parse().ok()).unwrap_or_default();
     let finding = |(other, round_trip): (u64, Duration)| {
         let pair = format!("nodes {} and {}", own.min(other), own.max(other));
@@ -178,20 +178,20 @@ fn of_distances(app: &App) -> Vec<Found> {
                  {ROUND_TRIP_MS_MAX} ms"
             )
         };
-        found("nodes_far_apart", &pair, false, [what, hits, next])
+        new_finding("nodes_far_apart", &pair, false, [what, hits, next])
     };
     app.board.nodes_too_far().into_iter().map(finding).collect()
 }
 
 /// Reports duplicate clusters and nodes. Each duplicate admits the full amount of every limit again.
-fn of_doubles(app: &App) -> Vec<Found> {
-    let is_told = |kind: &str| kind != Doubles::COPIED_DATA || app.began.elapsed() < TOLD_FOR;
+fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
+    let is_told = |kind: &str| kind != DuplicateInstances::COPIED_DATA || app.began.elapsed() < INCIDENT_RETENTION;
     let doubles = app.doubles.all().into_iter().filter(|(kind, _)| is_told(kind));
     let next = |kind: &str| match kind {
-        Doubles::TWO_CLUSTERS => {
+        DuplicateInstances::TWO_CLUSTERS => {
             "Stop one of the two clusters, or give it a separate database in `identity.database_url`"
         }
-        Doubles::NODE_TWICE => {
+        DuplicateInstances::DUPLICATE_NODE => {
             "Stop the duplicate node. Clear its data directory before you add it to the cluster with a new ID"
         }
         _ => {
@@ -202,7 +202,7 @@ fn of_doubles(app: &App) -> Vec<Found> {
     let finding = |(kind, what): (&'static str, String)| {
         let hits =
             "Every limit, quota and budget can be used twice, because each instance enforces it separately".to_owned();
-        found(kind, "", kind != Doubles::COPIED_DATA, [what, hits, next(kind).to_owned()])
+        new_finding(kind, "", kind != DuplicateInstances::COPIED_DATA, [what, hits, next(kind).to_owned()])
     };
     doubles.map(finding).collect()
 }
@@ -211,7 +211,7 @@ fn of_doubles(app: &App) -> Vec<Found> {
 pub(crate) const REPORT_UNSENT: &str = "report_unsent";
 
 /// Reports notices, which need an operator's attention although no component has failed.
-fn of_notices(app: &App) -> Vec<Found> {
+fn check_notices(app: &App) -> Vec<KeyedFinding> {
     let finding = |(kind, what): (&'static str, String)| {
         let pace_advice = burn_rate::advice(&what);
         let (hits, next) = match kind {
@@ -220,12 +220,12 @@ fn of_notices(app: &App) -> Vec<Found> {
                 "Make the files match, and each node will reload its file automatically. To define a model on all \
                  nodes without editing files, use `gateway model create`",
             ),
-            database_check::DIFFERENT => (
+            database_check::DATABASES_DIFFER => (
                 "Some API keys and users exist on only some of the nodes",
                 "Set `identity.database_url` to the same database on every node. To copy existing data into it, run \
                  `gateway database move --to URL`",
             ),
-            database_check::STRANGERS => (
+            database_check::TENANTS_MISSING => (
                 "All requests with the missing keys are rejected with status 401",
                 "On the machine that has the previous database, run `gateway database move --to URL` to copy the data \
                  into the new one",
@@ -244,17 +244,17 @@ fn of_notices(app: &App) -> Vec<Found> {
             ),
         };
         let about = what.clone();
-        found(kind, &about, kind == database_check::STRANGERS, [what, hits.to_owned(), next.to_owned()])
+        new_finding(kind, &about, kind == database_check::TENANTS_MISSING, [what, hits.to_owned(), next.to_owned()])
     };
     let all = app.notices().into_iter();
     all.flat_map(|(kind, sentences)| sentences.into_iter().map(move |what| (kind, what))).map(finding).collect()
 }
 
 /// Reports past incidents that explain what clients observed.
-fn of_the_past(app: &App) -> Vec<Found> {
+fn check_incidents(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
-    let node = name(app);
-    if let Some((length, _)) = app.board.last_stall().filter(|(_, ago)| *ago < TOLD_FOR) {
+    let node = node_subject(app);
+    if let Some((length, _)) = app.board.last_stall().filter(|(_, ago)| *ago < INCIDENT_RETENTION) {
         let what = format!("{node} stalled for {} and has resumed", elapsed(length));
         let texts = [
             &*what,
@@ -262,10 +262,10 @@ fn of_the_past(app: &App) -> Vec<Found> {
             "If the node was paused on purpose, no action is needed. Otherwise, check the machine's load and memory \
              (`uptime`, `dmesg`)",
         ];
-        all.push(found("stood_still", &node, false, texts.map(str::to_owned)));
+        all.push(new_finding("stood_still", &node, false, texts.map(str::to_owned)));
     }
-    let tokens = app.journal.written_off();
-    if tokens > 0 && app.began.elapsed() < TOLD_FOR {
+    let tokens = app.journal.written_off_tokens();
+    if tokens > 0 && app.began.elapsed() < INCIDENT_RETENTION {
         let what = format!(
             "{node} lost the end of its usage journal, so {} charged to quotas cannot be matched to requests",
             plural(tokens, "token")
@@ -275,7 +275,7 @@ fn of_the_past(app: &App) -> Vec<Found> {
             "Reports show these tokens with the status `lost` and without a key",
             "If the machine did not crash or restart, check the disk that contains `data_dir`",
         ];
-        all.push(found("journal_lost", &node, false, texts.map(str::to_owned)));
+        all.push(new_finding("journal_lost", &node, false, texts.map(str::to_owned)));
     }
     if app.board.ledgers_differ() {
         let texts = [
@@ -284,12 +284,12 @@ fn of_the_past(app: &App) -> Vec<Found> {
             "Start any nodes that are down. If all nodes are running, run `gateway cluster verify` to see which ones \
              differ, and restore a backup",
         ];
-        all.push(found("ledgers_differ", "", true, texts.map(str::to_owned)));
+        all.push(new_finding("ledgers_differ", "", true, texts.map(str::to_owned)));
     }
     all
 }
 
-fn of_stores(app: &App) -> Vec<Found> {
+fn check_stores(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
     if app.identity.database_is_down() {
         let texts = [
@@ -298,9 +298,9 @@ fn of_stores(app: &App) -> Vec<Found> {
              on disk and will not be lost",
             "Start the database, or correct `identity.database_url`. The node's log contains the connection error",
         ];
-        all.push(found("database_down", "", true, texts.map(str::to_owned)));
+        all.push(new_finding("database_down", "", true, texts.map(str::to_owned)));
     }
-    if let Some(why) = app.identity.redis_trouble() {
+    if let Some(why) = app.identity.redis_error() {
         let what = format!("API keys cannot be cached in Redis: {why}");
         let next = match why.contains("full") {
             true => {
@@ -310,18 +310,18 @@ fn of_stores(app: &App) -> Vec<Found> {
             false => "Start Redis, or correct `identity.redis_url`. Test the connection with `redis-cli ping`",
         };
         let texts = [&*what, "API keys are looked up in the database instead, which is slightly slower", next];
-        all.push(found("redis_down", "", false, texts.map(str::to_owned)));
+        all.push(new_finding("redis_down", "", false, texts.map(str::to_owned)));
     }
     all
 }
 
-fn of_requests(app: &App) -> Vec<Found> {
+fn check_requests(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
     // Without a majority, requests wait for the cluster and not for a model's capacity. `of_node` reports that.
     if app.board.is_confirmed() {
-        all.extend(app.board.queues().iter().find_map(|queue| of_queue(app, queue)));
+        all.extend(app.board.queues().iter().find_map(|queue| check_queue(app, queue)));
     }
-    let refused = app.refused.since(base::clock::wall_us().saturating_sub(LATELY_US));
+    let refused = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
     let mut by_limit: BTreeMap<Scope, u64> = BTreeMap::new();
     for (count, refused) in &refused {
         if let Some(scope) = refused.limit_of {
@@ -330,13 +330,13 @@ fn of_requests(app: &App) -> Vec<Found> {
     }
     for (count, refused) in refused {
         let count = refused.limit_of.map_or(count, |scope| by_limit[&scope]);
-        all.extend(of_refusals(count, &refused));
+        all.extend(check_rejections(count, &refused));
     }
     all
 }
 
 /// Reports a model that is at capacity, with the limit that was reached and the heaviest user.
-fn of_queue(app: &App, queue: &Queue) -> Option<Found> {
+fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
     let Queue { pool: model, requests: waiting, longest } = queue;
     let pool = app.board.pools().into_iter().find(|pool| *pool.pool == **model).unwrap_or_default();
     let [tokens, requests, input_tokens, output_tokens] =
@@ -352,29 +352,29 @@ fn of_queue(app: &App, queue: &Queue) -> Option<Found> {
     let fullest = limits.into_iter().filter_map(|(limit, used, name, flag)| Some((part(limit?, used), name, flag)));
     let fullest = fullest.max_by_key(|(part, ..)| *part);
     let has_replicas =
-        app.replicas.with_state(|state| state.replicas_of(model).is_some_and(|set| set.wanted > 0)) == Some(true);
+        app.replicas.with_state(|state| state.replica_set(model).is_some_and(|set| set.wanted > 0)) == Some(true);
     let (which, next) = match fullest {
-        _ if has_replicas && fullest.is_none_or(|(part, ..)| part < FULL_FROM) => (
+        _ if has_replicas && fullest.is_none_or(|(part, ..)| part < SATURATED_PERMILLE) => (
             "all of its replicas are at capacity".to_owned(),
-            format!("Run `gateway model replica list {}` to see how many replicas are needed", word(model)),
+            format!("Run `gateway model replica list {}` to see how many replicas are needed", shell_quote(model)),
         ),
         // Requests wait briefly during a leader change.
-        Some((part, ..)) if part < FULL_FROM && *longest < NOT_FULL_AFTER => return None,
-        Some((part, ..)) if part < FULL_FROM => (
+        Some((part, ..)) if part < SATURATED_PERMILLE && *longest < UNEXPLAINED_WAIT_MIN => return None,
+        Some((part, ..)) if part < SATURATED_PERMILLE => (
             "none of its own limits has been reached".to_owned(),
             format!(
                 "Run `gateway cluster status` to check that the cluster has a leader, and `gateway model explain {}` \
                  to check the model's targets",
-                word(model)
+                shell_quote(model)
             ),
         ),
         Some((_, name, flag)) => (
             format!("its {name} has been reached"),
-            format!("Raise the limit with `gateway model limits update {} {flag}`", word(model)),
+            format!("Raise the limit with `gateway model limits update {} {flag}`", shell_quote(model)),
         ),
         None => (
             "its provider's rate limits have been reached".to_owned(),
-            format!("Run `gateway model explain {}` to see which targets are available", word(model)),
+            format!("Run `gateway model explain {}` to see which targets are available", shell_quote(model)),
         ),
     };
     let what = format!("Model \"{model}\" has {} in its queue: {which}", plural(*waiting, "request"));
@@ -387,7 +387,7 @@ fn of_queue(app: &App, queue: &Queue) -> Option<Found> {
         None => format!("Requests for model \"{model}\" are delayed, and are rejected if they time out in the queue"),
     };
     let next = format!("{next}. Run `gateway top` to see who is using the capacity");
-    let (about, finding) = found("capacity_full", model, false, [what, hits, next]);
+    let (about, finding) = new_finding("capacity_full", model, false, [what, hits, next]);
     Some((about, Finding { of, ..finding }))
 }
 
@@ -401,19 +401,19 @@ fn limit_kind(code: &str) -> &'static str {
 }
 
 /// Reports a tenant that has reached a limit, or a client in a retry loop.
-fn of_refusals(count: u64, refused: &RefusedRequest) -> Option<Found> {
-    let RefusedRequest { reason, status, key, limit_of, client, .. } = refused;
+fn check_rejections(count: u64, refused: &RejectedRequest) -> Option<KeyedFinding> {
+    let RejectedRequest { reason, status, key, limit_of, client, .. } = refused;
     if let Some(scope) = limit_of {
         let what = format!("{{}} has reached {} ({reason})", limit_kind(reason));
         let hits = format!("{} rejected in the last minute", plural(count, "request"));
         let next = "Run `gateway quota show {}` to see its quotas, and `gateway rejections` to see the rejected \
             requests and their keys"
             .to_owned();
-        let (about, finding) = found("limit_reached", &format::scope(*scope), false, [what, hits, next]);
+        let (about, finding) = new_finding("limit_reached", &format::scope(*scope), false, [what, hits, next]);
         return Some((about, Finding { of: Some(*scope), ..finding }));
     }
     // A client that is rejected because a model is at capacity is not at fault.
-    if count < LOOPS_FROM || !(400..500).contains(status) || *status == 429 {
+    if count < RETRY_LOOP_THRESHOLD || !(400..500).contains(status) || *status == 429 {
         return None;
     }
     let next = "Run `gateway rejections` to see the requests and their error messages, then ask the client's owner to \
@@ -425,7 +425,7 @@ fn of_refusals(count: u64, refused: &RefusedRequest) -> Option<Found> {
     };
     let what = format!("{who} keeps sending requests that are rejected with status {status} ({reason})");
     let hits = format!("{} rejected in the last minute", plural(count, "request"));
-    let (about, finding) = found("client_loops", &about, false, [what, hits, next.to_owned()]);
+    let (about, finding) = new_finding("client_loops", &about, false, [what, hits, next.to_owned()]);
     let of = key.as_ref().map(|(id, _)| Scope { kind: ScopeKind::Key, id: *id });
     Some((about, Finding { of, ..finding }))
 }

@@ -3,7 +3,7 @@
 
 use engine::App;
 use engine::cloud::RenewalFailure;
-use engine::routing::{Place, Pool, Target};
+use engine::routing::{Pool, Target, TargetLocation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(crate) struct Availability<'a> {
 
 impl<'a> Availability<'a> {
     pub(crate) fn new(app: &'a App) -> Self {
-        Self { app, open_circuits: app.routing_policy.circuits.open(), now: Instant::now() }
+        Self { app, open_circuits: app.routing_policy.circuits.open_targets(), now: Instant::now() }
     }
 
     /// Returns whether the target's circuit breaker is open.
@@ -102,9 +102,9 @@ impl<'a> Availability<'a> {
 
     fn is_available(&self, target: &Target) -> bool {
         !self.is_open(&target.name)
-            && !target.faults.only_fails()
-            && !target.pace.is_without_credit(self.now)
-            && target.responsiveness.silence(self.now).is_none()
+            && !target.faults.is_always_failing()
+            && !target.pace.is_out_of_credit(self.now)
+            && target.responsiveness.stall_duration(self.now).is_none()
             && token_failure(target).is_none_or(|failure| failure.left.is_some())
     }
 }
@@ -112,7 +112,7 @@ impl<'a> Availability<'a> {
 /// Returns the failure of the last cloud token renewal, unless the target uses an API key instead.
 pub(crate) fn token_failure(target: &Target) -> Option<RenewalFailure> {
     let has_key =
-        matches!(&target.place, Place::Http { credentials, .. } if credentials.in_force().credential.is_some());
+        matches!(&target.place, TargetLocation::Http { credentials, .. } if credentials.active().credential.is_some());
     target.identity()?.failure().filter(|_| !has_key)
 }
 

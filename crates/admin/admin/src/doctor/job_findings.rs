@@ -1,12 +1,12 @@
 //! Reports background jobs that fail, panic or hang, and lists all jobs for `gateway doctor --jobs`.
 
-use crate::doctor::findings::{Found, found};
+use crate::doctor::findings::{KeyedFinding, new_finding};
 use engine::App;
 use gateway_config::redact;
 use jobs::JobStatus;
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The time for which a panic is reported.
 const PANIC_REPORTED_FOR: Duration = Duration::from_secs(600);
@@ -15,7 +15,7 @@ const PANIC_REPORTED_FOR: Duration = Duration::from_secs(600);
 const STALLED_AFTER: Duration = Duration::from_secs(1_800);
 
 /// Returns the findings about this node's jobs.
-pub(crate) fn findings(app: &App) -> Vec<Found> {
+pub(crate) fn findings(app: &App) -> Vec<KeyedFinding> {
     let node = app.node.to_str().unwrap_or_default();
     app.jobs().statuses().iter().flat_map(|job| job_findings(node, job)).collect()
 }
@@ -26,19 +26,19 @@ pub(crate) fn list(app: &App) -> Vec<Value> {
     let row = |job: JobStatus| {
         json!({
             "node": node, "name": job.name, "leader_only": job.is_leader_only, "instances": job.instances,
-            "last_success": job.last_success_us.map(moment), "failures": job.failures, "panics": job.panics,
+            "last_success": job.last_success_us.map(rfc3339), "failures": job.failures, "panics": job.panics,
             "error": job.failing.map(|streak| redact::text(&streak.error)),
         })
     };
     app.jobs().statuses().into_iter().map(row).collect()
 }
 
-fn job_findings(node: &str, job: &JobStatus) -> Vec<Found> {
+fn job_findings(node: &str, job: &JobStatus) -> Vec<KeyedFinding> {
     let name = job.name;
-    let last_success = job.last_success_us.map_or_else(|| "none since the node started".to_owned(), moment);
+    let last_success = job.last_success_us.map_or_else(|| "none since the node started".to_owned(), rfc3339);
     let finding = |kind: &str, problem: String, next: String| {
         let what = format!("The background job `{name}` on node {node} {problem}. Last success: {last_success}");
-        found(kind, &format!("{name} on node {node}"), false, [what, impact(name).to_owned(), next])
+        new_finding(kind, &format!("{name} on node {node}"), false, [what, impact(name).to_owned(), next])
     };
     let mut all = Vec::new();
     if let Some(streak) = &job.failing {
@@ -98,6 +98,6 @@ mod tests {
         let found = job_findings("1", &job(599, 1_800));
         let kinds: Vec<_> = found.iter().map(|(_, finding)| finding.kind.as_str()).collect();
         assert_eq!(kinds, ["job_panicked", "job_stalled"]);
-        assert!(found.iter().all(|(_, finding)| finding.what.ends_with(&moment(1_000_000))));
+        assert!(found.iter().all(|(_, finding)| finding.what.ends_with(&rfc3339(1_000_000))));
     }
 }

@@ -1,51 +1,51 @@
 //! Periodically checks this node for problems.
 
-use crate::doctor::cloud_findings::of_clouds;
-use crate::doctor::findings::{self, Found, named};
-use crate::doctor::provider_findings::of_providers;
-use crate::doctor::replica_findings::of_replicas;
+use crate::doctor::cloud_findings::check_cloud_tokens;
+use crate::doctor::findings::{self, KeyedFinding, scope_argument};
+use crate::doctor::provider_findings::check_providers;
+use crate::doctor::replica_findings::check_replicas;
 use engine::App;
 use jobs::{Job, Schedule};
 use ledger::model::Scope;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use store::format::word;
+use store::format::shell_quote;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Starts the job that updates this node's findings.
 pub(crate) fn start(app: &Arc<App>) {
-    app.jobs().schedule(Job::new("diagnostics"), Schedule::every(LOOK_EVERY), app.clone(), |app| {
-        look(app);
+    app.jobs().schedule(Job::new("diagnostics"), Schedule::every(POLL_INTERVAL), app.clone(), |app| {
+        run_checks(app);
         Box::pin(async { Ok(()) })
     });
 }
 
 /// Checks for problems now and records the findings.
-pub(crate) fn look(app: &App) {
-    let mut all = findings::of_itself(app);
-    all.extend(of_providers(app));
-    all.extend(of_clouds(app));
-    all.extend(of_replicas(app));
+pub(crate) fn run_checks(app: &App) {
+    let mut all = findings::check_local(app);
+    all.extend(check_providers(app));
+    all.extend(check_cloud_tokens(app));
+    all.extend(check_replicas(app));
     all.extend(crate::doctor::job_findings::findings(app));
     app.findings.update(all, base::clock::wall_us());
 }
 
 /// Returns this node's current findings, with the names of the affected tenants filled in.
-pub(crate) async fn found_here(app: &App) -> Vec<Found> {
-    look(app);
-    let mut found = app.findings.table();
+pub(crate) async fn local_findings(app: &App) -> Vec<KeyedFinding> {
+    run_checks(app);
+    let mut found = app.findings.with_subjects();
     let scopes: BTreeSet<Scope> = found.iter().filter_map(|(_, finding)| finding.of).collect();
     let names = app.identity.names(&scopes.into_iter().collect::<Vec<_>>()).await;
     for (_, finding) in &mut found {
         let Some(scope) = finding.of else { continue };
-        let name = named(scope, names.get(&scope));
-        let subject = findings::described(scope, names.get(&scope));
+        let name = scope_argument(scope, names.get(&scope));
+        let subject = findings::describe_scope(scope, names.get(&scope));
         for text in [&mut finding.what, &mut finding.hits] {
-            *text = crate::format::capitalized(&text.replace("{}", &subject));
+            *text = crate::format::capitalize(&text.replace("{}", &subject));
         }
-        finding.next = finding.next.replace("{}", &word(&name));
+        finding.next = finding.next.replace("{}", &shell_quote(&name));
     }
     found
 }

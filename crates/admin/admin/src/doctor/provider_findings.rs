@@ -1,6 +1,6 @@
 //! Findings about providers that fail, do not respond, or are slower than usual.
 
-use crate::doctor::findings::{Found, found};
+use crate::doctor::findings::{KeyedFinding, new_finding};
 use crate::doctor::impact::{Availability, Impact};
 use crate::format::elapsed;
 use crate::targets::circuits;
@@ -9,7 +9,7 @@ use engine::active_findings::Finding;
 use engine::routing::{Pool, Target};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::format::word;
+use store::format::shell_quote;
 
 /// All targets of one name, which share a circuit breaker, and the model of each.
 #[derive(Default)]
@@ -20,7 +20,7 @@ struct Provider<'a> {
 }
 
 /// Returns at most one finding for each target name.
-pub(crate) fn of_providers(app: &App) -> Vec<Found> {
+pub(crate) fn check_providers(app: &App) -> Vec<KeyedFinding> {
     let pools = app.pools.all();
     let mut providers: BTreeMap<&str, Provider<'_>> = BTreeMap::new();
     for pool in &pools {
@@ -36,44 +36,44 @@ pub(crate) fn of_providers(app: &App) -> Vec<Found> {
 }
 
 impl Provider<'_> {
-    fn finding(&self, app: &App, availability: &Availability<'_>) -> Option<Found> {
+    fn finding(&self, app: &App, availability: &Availability<'_>) -> Option<KeyedFinding> {
         let impact = |pools: &[&Pool]| availability.impact(pools, Some(self.name));
         if availability.is_open(self.name) {
             return Some(self.circuit_open(app, &impact(&self.pools)));
         }
         // While the circuit breaker is closed, only the models whose own requests show the fault are affected.
         if let Some((cause, pools)) =
-            self.affected(|target| target.faults.last().filter(|_| target.faults.only_fails()))
+            self.affected_models(|target| target.faults.last_message().filter(|_| target.faults.is_always_failing()))
         {
-            return Some(self.failing(&cause, pools[0], &impact(&pools)));
+            return Some(self.failure_finding(&cause, pools[0], &impact(&pools)));
         }
         if let Some(((lasts, waiting), pools)) =
-            self.affected(|target| target.responsiveness.silence_met(availability.now))
+            self.affected_models(|target| target.responsiveness.recent_stall(availability.now))
         {
-            return Some(self.silent(lasts, waiting, &impact(&pools)));
+            return Some(self.stall_finding(lasts, waiting, &impact(&pools)));
         }
-        let (times, pools) = self.affected(|target| target.responsiveness.slowness())?;
+        let (times, pools) = self.affected_models(|target| target.responsiveness.slowdown())?;
         // Opening the circuit breaker would affect every model of the provider.
-        Some(self.slow(times, pools[0], &impact(&self.pools)))
+        Some(self.latency_finding(times, pools[0], &impact(&self.pools)))
     }
 
     /// Returns the first symptom and the models of all targets that show one. The list is never empty.
-    fn affected<T>(&self, symptom: impl Fn(&Target) -> Option<T>) -> Option<(T, Vec<&Pool>)> {
+    fn affected_models<T>(&self, symptom: impl Fn(&Target) -> Option<T>) -> Option<(T, Vec<&Pool>)> {
         let mut all = self.targets.iter().zip(&self.pools).filter_map(|(target, pool)| Some((symptom(target)?, *pool)));
         let (first, pool) = all.next()?;
         Some((first, std::iter::once(pool).chain(all.map(|(_, pool)| pool)).collect()))
     }
 
-    fn circuit_open(&self, app: &App, impact: &Impact) -> Found {
+    fn circuit_open(&self, app: &App, impact: &Impact) -> KeyedFinding {
         let name = self.name;
-        let circuit = circuits::of(&app.routing_policy.circuits, name);
+        let circuit = circuits::for_target(&app.routing_policy.circuits, name);
         if circuit.by_hand {
             let what = format!("Target \"{name}\" is unavailable, because an operator opened its circuit breaker");
             let next = format!(
                 "Run `gateway model circuit close {}` to resume traffic. `gateway audit` shows who opened it, and when",
-                word(name)
+                shell_quote(name)
             );
-            return found("provider_down", name, impact.is_outage(), [what, impact.to_string(), next]);
+            return new_finding("provider_down", name, impact.is_outage(), [what, impact.to_string(), next]);
         }
         let is_probe_due = circuit.probe_in_ms == Some(0);
         let state = if is_probe_due {
@@ -81,36 +81,36 @@ impl Provider<'_> {
         } else {
             format!("Target \"{name}\" is unavailable after repeated failures (circuit breaker open)")
         };
-        let recorded = self.affected(|target| target.faults.last());
+        let recorded = self.affected_models(|target| target.faults.last_message());
         let is_hearsay = recorded.is_none();
         let [what, next] = if let Some((cause, pools)) = recorded {
             [format!("{state}. Last error: {cause}"), self.failure_advice(&cause, pools[0])]
         } else {
             // The circuit breaker is replicated and survives a restart, but the cause is in the memory of the node that saw it.
             let node = app.node.to_str().unwrap_or_default();
-            let model = word(&self.pools[0].label);
+            let model = shell_quote(&self.pools[0].label);
             [
                 format!("{state}. Node {node} has not recorded the cause since it started"),
                 format!("Run `gateway model test {model}` to call the provider and see its response"),
             ]
         };
         let is_critical = impact.is_outage() && !is_probe_due;
-        let (about, finding) = found("provider_down", name, is_critical, [what, impact.to_string(), next]);
+        let (about, finding) = new_finding("provider_down", name, is_critical, [what, impact.to_string(), next]);
         (about, Finding { is_hearsay, ..finding })
     }
 
-    fn failing(&self, cause: &str, pool: &Pool, impact: &Impact) -> Found {
+    fn failure_finding(&self, cause: &str, pool: &Pool, impact: &Impact) -> KeyedFinding {
         let what = format!("All recent requests to target \"{}\" failed. Last error: {cause}", self.name);
         let hits = if impact.is_outage() {
             impact.to_string()
         } else {
             format!("Requests that are sent to this target first are delayed by a retry. On retry, {impact}")
         };
-        found("provider_down", self.name, false, [what, hits, self.failure_advice(cause, pool)])
+        new_finding("provider_down", self.name, false, [what, hits, self.failure_advice(cause, pool)])
     }
 
     fn failure_advice(&self, cause: &str, pool: &Pool) -> String {
-        let model = word(&pool.label);
+        let model = shell_quote(&pool.label);
         if !cause.ends_with("status 401") {
             format!(
                 "Run `gateway model explain {model}` to check the model's targets. The gateway retries the provider \
@@ -124,12 +124,12 @@ impl Provider<'_> {
         } else {
             format!(
                 "The provider rejects the API key. Replace the key with `gateway model target key set {}`",
-                word(self.name)
+                shell_quote(self.name)
             )
         }
     }
 
-    fn silent(&self, lasts: Duration, waiting: u32, impact: &Impact) -> Found {
+    fn stall_finding(&self, lasts: Duration, waiting: u32, impact: &Impact) -> KeyedFinding {
         let name = self.name;
         let what = format!(
             "Target \"{name}\" accepts requests but has not responded for {} (requests waiting: {waiting})",
@@ -146,10 +146,10 @@ impl Provider<'_> {
                 ),
             ]
         };
-        found("provider_silent", name, impact.is_outage(), [what, hits, next])
+        new_finding("provider_silent", name, impact.is_outage(), [what, hits, next])
     }
 
-    fn slow(&self, [lately, usual]: [Duration; 2], pool: &Pool, impact: &Impact) -> Found {
+    fn latency_finding(&self, [lately, usual]: [Duration; 2], pool: &Pool, impact: &Impact) -> KeyedFinding {
         let name = self.name;
         let what = format!(
             "Target \"{name}\" takes {} to start responding, compared with its usual {}",
@@ -162,10 +162,10 @@ impl Provider<'_> {
             format!(
                 "To send requests to other targets, run `gateway model circuit open {0}`. Undo this with `gateway \
                  model circuit close {0}`",
-                word(name)
+                shell_quote(name)
             )
         };
-        found(
+        new_finding(
             "provider_slow",
             name,
             false,

@@ -1,10 +1,10 @@
 //! Findings about model replicas that have stopped serving, and about failed replica discovery.
 
-use crate::doctor::findings::{Found, found};
+use crate::doctor::findings::{KeyedFinding, new_finding};
 use crate::doctor::impact::Availability;
 use engine::App;
 use ledger::state::{ReplicaSet, ReplicaStatus};
-use store::format::word;
+use store::format::shell_quote;
 
 /// The faults of one model's replicas, each with its kind and description.
 struct Faults {
@@ -14,7 +14,7 @@ struct Faults {
 }
 
 /// Returns at most one finding of each kind for a model.
-pub(crate) fn of_replicas(app: &App) -> Vec<Found> {
+pub(crate) fn check_replicas(app: &App) -> Vec<KeyedFinding> {
     // The impact reads the ledger too, so it is computed after the lock is released.
     let faults: Option<Vec<Faults>> =
         app.replicas.with_state(|state| state.replica_sets().filter_map(|(model, set)| faults(model, set)).collect());
@@ -22,7 +22,7 @@ pub(crate) fn of_replicas(app: &App) -> Vec<Found> {
     faults.into_iter().flatten().flat_map(|faults| findings(app, &availability, faults)).collect()
 }
 
-fn findings(app: &App, availability: &Availability<'_>, faults: Faults) -> Vec<Found> {
+fn findings(app: &App, availability: &Availability<'_>, faults: Faults) -> Vec<KeyedFinding> {
     let Faults { model, has_ready_replica, all } = faults;
     let (is_outage, hits) = match app.pools.all().into_iter().find(|pool| *pool.label == *model) {
         _ if has_ready_replica => (false, format!("Requests for model \"{model}\" go to the replicas that are ready")),
@@ -35,9 +35,11 @@ fn findings(app: &App, availability: &Availability<'_>, faults: Faults) -> Vec<F
     let next = format!(
         "Run `gateway model replica list {}` to see each replica's status. A replica is used again as soon as it \
          passes its health check",
-        word(&model)
+        shell_quote(&model)
     );
-    all.into_iter().map(|(kind, what)| found(kind, &model, is_outage, [what, hits.clone(), next.clone()])).collect()
+    all.into_iter()
+        .map(|(kind, what)| new_finding(kind, &model, is_outage, [what, hits.clone(), next.clone()]))
+        .collect()
 }
 
 fn faults(model: &str, set: &ReplicaSet) -> Option<Faults> {

@@ -9,21 +9,21 @@ use jobs::{Job, Schedule};
 use ledger::model::{QuotaWindow, Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
-use store::format::word;
+use store::format::shell_quote;
 
 /// The finding kind for a budget that will be exhausted early.
 pub(crate) const FINDING: &str = "budget_pace";
 
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_US: u64 = 86_400_000_000;
 /// The maximum number of teams that are checked, in order of ID.
 const TEAMS_MAX: usize = 2_000;
 /// The maximum number of teams that are reported.
-const NAMED_MAX: usize = 20;
+const LISTED_MAX: usize = 20;
 
 /// Returns the time until a quota is exhausted at the current burn rate, if that is before the quota resets. Returns
 /// `None` until a tenth of the window has elapsed.
-pub(crate) fn spent_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
+pub(crate) fn exhausted_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
     let left_us = quota.resets_in_us?;
     let whole_us = match quota.kind.window() {
         QuotaWindow::Hour => DAY_US / 24,
@@ -49,12 +49,12 @@ pub(crate) fn spent_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
 pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
     app.jobs().schedule(
         Job::new("budget-forecast"),
-        Schedule::every(LOOK_EVERY),
+        Schedule::every(POLL_INTERVAL),
         (app.clone(), quotas),
         |(app, quotas)| {
             Box::pin(async move {
                 let is_leader = quotas.leader.group().leadership().borrow().is_leader;
-                let told = if is_leader { too_quick(app, quotas).await } else { Vec::new() };
+                let told = if is_leader { forecast_overruns(app, quotas).await } else { Vec::new() };
                 if !told.is_empty() || app.notices().contains_key(FINDING) {
                     app.set_notices(FINDING, told);
                 }
@@ -65,26 +65,26 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
 }
 
 /// The text before and after the team's name in a warning.
-const BEFORE_TEAM: &str = "At the current rate, team \"";
-const AFTER_TEAM: &str = "\" will exhaust its ";
+const TEAM_PREFIX: &str = "At the current rate, team \"";
+const TEAM_SUFFIX: &str = "\" will exhaust its ";
 
 fn warning(team: &str, budget_nano_usd: u64, day: &str) -> String {
-    format!("{BEFORE_TEAM}{team}{AFTER_TEAM}{} budget by {day}", base::format::money(budget_nano_usd))
+    format!("{TEAM_PREFIX}{team}{TEAM_SUFFIX}{} budget by {day}", base::format::money(budget_nano_usd))
 }
 
 /// Returns the next step for a warning, with the name of the team that the warning is about.
 pub(crate) fn advice(warning: &str) -> String {
     let team =
-        warning.strip_prefix(BEFORE_TEAM).and_then(|rest| rest.rsplit_once(AFTER_TEAM)).map_or("", |(team, _)| team);
+        warning.strip_prefix(TEAM_PREFIX).and_then(|rest| rest.rsplit_once(TEAM_SUFFIX)).map_or("", |(team, _)| team);
     format!(
         "Run `gateway usage export --by day,key --team {}` to see which keys are spending the most. To raise the \
          budget temporarily, use `gateway quota extra {}` with `--extra-usd` and `--until`",
-        word(team),
-        word(&format!("team:{team}"))
+        shell_quote(team),
+        shell_quote(&format!("team:{team}"))
     )
 }
 
-async fn too_quick(app: &App, quotas: &QuotaLedger) -> Vec<String> {
+async fn forecast_overruns(app: &App, quotas: &QuotaLedger) -> Vec<String> {
     let now = wall_us();
     // Teams are ordered after all keys and users.
     let before = Scope { kind: ScopeKind::User, id: [0xff; 16] };
@@ -92,26 +92,26 @@ async fn too_quick(app: &App, quotas: &QuotaLedger) -> Vec<String> {
     let mut found: Vec<(Scope, QuotaUse, u64)> = Vec::new();
     for (scope, uses) in all.into_iter().filter(|(scope, _)| scope.kind == ScopeKind::Team) {
         let of_money = uses.into_iter().filter(|quota| {
-            quota.kind.is_money() && matches!(quota.kind.window(), QuotaWindow::Week | QuotaWindow::Month)
+            quota.kind.is_budget() && matches!(quota.kind.window(), QuotaWindow::Week | QuotaWindow::Month)
         });
         // A budget that runs out less than a day early is not worth a warning.
         let early = of_money.filter_map(|quota| {
-            let spent_us = spent_in_us(&quota, now)?;
+            let spent_us = exhausted_in_us(&quota, now)?;
             (spent_us + DAY_US < quota.resets_in_us?).then_some((scope, quota, spent_us))
         });
         found.extend(early);
     }
     found.sort_by_key(|(.., spent_us)| *spent_us);
-    found.truncate(NAMED_MAX);
+    found.truncate(LISTED_MAX);
     let names = app.identity.names(&found.iter().map(|(scope, ..)| *scope).collect::<Vec<_>>()).await;
     // The ledger still has the usage of per-model quotas that were deleted.
-    let told = found.iter().filter(|(scope, ..)| !scope.is_of_models() || names.contains_key(scope)).map(
+    let told = found.iter().filter(|(scope, ..)| !scope.is_per_model() || names.contains_key(scope)).map(
         |(scope, quota, spent_us)| {
             let name = names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id));
             // Report only the date, so that the warning does not change with every check.
             let day = quotas.calendar.date(now.saturating_add(*spent_us));
             // The name of a per-model budget is "TEAM for MODELS".
-            match name.rsplit_once(" for ").filter(|_| scope.is_of_models()) {
+            match name.rsplit_once(" for ").filter(|_| scope.is_per_model()) {
                 Some((team, models)) => format!("{} (models: {models})", warning(team, quota.most, &day.to_string())),
                 None => warning(&name, quota.most, &day.to_string()),
             }
@@ -138,7 +138,7 @@ mod tests {
         // At 2026-12-11T00:00, ten of the month's 31 days have elapsed.
         let now = 1_796_947_200_000_000;
         let quota = |used: u64| QuotaUse {
-            kind: QuotaWindow::Month.money(),
+            kind: QuotaWindow::Month.budget(),
             most: 310,
             soft: false,
             window: 0,
@@ -147,9 +147,9 @@ mod tests {
             used_before: 0,
             resets_in_us: Some(21 * DAY_US),
         };
-        assert_eq!(spent_in_us(&quota(200), now), Some(5 * DAY_US + DAY_US / 2));
-        assert_eq!((spent_in_us(&quota(100), now), spent_in_us(&quota(0), now)), (None, None));
+        assert_eq!(exhausted_in_us(&quota(200), now), Some(5 * DAY_US + DAY_US / 2));
+        assert_eq!((exhausted_in_us(&quota(100), now), exhausted_in_us(&quota(0), now)), (None, None));
         let early = QuotaUse { resets_in_us: Some(29 * DAY_US), ..quota(200) };
-        assert_eq!(spent_in_us(&early, now), None, "two days say little");
+        assert_eq!(exhausted_in_us(&early, now), None, "two days say little");
     }
 }

@@ -1,45 +1,45 @@
 //! The state of limits and of the cluster, as reported in response headers, metrics and the admin API.
 
 use crate::error::AdminError;
-use crate::limits::cluster_usage::{ClusterUse, pool_use};
+use crate::limits::cluster_usage::{ClusterUsage, pool_use};
 use crate::limits::declared_limits::SeedTable;
 use crate::limits::model_limits::sources;
 use crate::limits::pool_view::{PoolChange, PoolUsage, PoolView};
 use crate::limits::quotas::QuotaLedger;
 use crate::limits::revocations::KeyLedger;
 use crate::limits::sessions::SessionLedger;
-use crate::limits::time_rule_views::{held, own_limits, set_by};
-use engine::Answers;
+use crate::limits::time_rule_views::{base_limits, limit_origins, override_op};
 use engine::Circuits;
+use engine::ResponseStoreHandle;
 use engine::admission::start::mode_op;
 use engine::admission::waiting::SharedAdmission;
 use engine::admission::{NodeLedger, clock_now};
-use engine::limit_status::{Board, Health, PoolGauge, Queue, RateGauge, Rates, mode_name};
+use engine::limit_status::{Health, LimitStatus, PoolGauge, Queue, RateGauge, Rates, mode_name};
 use futures_util::future::BoxFuture;
 use ledger::entry::{Op, Outcome};
-use ledger::holder::Held;
+use ledger::holder::HeldCapacity;
 use ledger::model::{CircuitLimits, DegradedMode, NodeId, PoolLimits, Rate, Tenants};
 use ledger::state::{BucketView, PoolView as LedgerPool, State};
-use ledger::time::{Boot, lease_end};
+use ledger::time::{BootTime, lease_end};
 use raft::group::membership_check::Contact;
-use raft::{Leader, Unproposed};
+use raft::{Leader, ProposeError};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A reason for a node not being ready that starting other nodes cannot fix.
-pub(crate) const DRAINED: &str = "this node is being drained";
-pub(crate) const REMOVED: &str = "this node was removed from the cluster";
-pub(crate) const LEFT: &str = "this node has stopped participating in the cluster";
+pub(crate) const DRAINED_REASON: &str = "this node is being drained";
+pub(crate) const REMOVED_REASON: &str = "this node was removed from the cluster";
+pub(crate) const LEFT_REASON: &str = "this node has stopped participating in the cluster";
 
 /// The number of pools that are read in one batch. During the read, no log entry is applied and no request is admitted.
-const READ_AT_ONCE: usize = 256;
+const READ_BATCH_SIZE: usize = 256;
 
 /// The longest wait for the leader in a read that must also work without a majority.
-const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The maximum number of attempts at a change when the same pool is being changed concurrently.
-const CHANGES_MAX: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
 /// This node's view of the limits, their usage and the cluster.
 pub struct Capacity {
@@ -51,7 +51,7 @@ pub struct Capacity {
     pub(crate) seeds: SeedTable,
     pub(crate) share_percent: u8,
     /// The combined usage of all nodes.
-    pub(crate) cluster_use: Arc<ClusterUse>,
+    pub(crate) cluster_use: Arc<ClusterUsage>,
 }
 
 impl Capacity {
@@ -61,7 +61,7 @@ impl Capacity {
         let keys = KeyLedger::new(leader.clone());
         let seeds = SeedTable::default();
         seeds.put(pools);
-        let cluster_use = Arc::new(ClusterUse::new(shared.clone(), leader.clone()));
+        let cluster_use = Arc::new(ClusterUsage::new(shared.clone(), leader.clone()));
         Self { shared, leader, node, keys, seeds, share_percent, cluster_use }
     }
 
@@ -94,8 +94,8 @@ impl Capacity {
     }
 
     /// Starts the store of responses for idempotency keys.
-    pub fn answers(&self, folder: PathBuf, config: &gateway_config::Idempotency) -> Answers {
-        Answers::start(self.leader.clone(), self.node, folder, config)
+    pub fn idempotency_store(&self, folder: PathBuf, config: &gateway_config::Idempotency) -> ResponseStoreHandle {
+        ResponseStoreHandle::start(self.leader.clone(), self.node, folder, config)
     }
 
     fn pool(&self, name: &str) -> Option<LedgerPool> {
@@ -109,7 +109,7 @@ impl Capacity {
         let mut pools = Vec::<LedgerPool>::new();
         loop {
             let last = pools.last().map(|pool| pool.id);
-            let read = |state: &State| state.pools_behind(last, READ_AT_ONCE, stamp, self.node);
+            let read = |state: &State| state.pools_after(last, READ_BATCH_SIZE, stamp, self.node);
             let portion = self.leader.with_state(read);
             if portion.is_empty() {
                 return pools;
@@ -119,35 +119,35 @@ impl Capacity {
     }
 
     /// Builds the operator's view of a pool. Capacity that nodes have leased but not spent counts as available.
-    fn shown(&self, pool: &LedgerPool, held: Held) -> PoolView {
+    fn pool_view(&self, pool: &LedgerPool, held: HeldCapacity) -> PoolView {
         let seed = self.seeds.get(&pool.name);
         let context = seed.as_ref().and_then(|seed| seed.context);
-        let mut view = PoolView { version: pool.version, ..PoolView::of(&pool.name, &pool.limits, context) };
+        let mut view = PoolView { version: pool.version, ..PoolView::from_limits(&pool.name, &pool.limits, context) };
         view.limits.degraded_mode = Some(pool.mode.unwrap_or_default());
         view.usage = PoolUsage {
             tokens_level: pool.tokens.map(|bucket| (bucket.level + held.unspent[0]).min(bucket.limit.burst)),
             requests_level: pool.requests.map(|bucket| (bucket.level + held.unspent[1]).min(bucket.limit.burst)),
             in_flight: held.in_use,
-            waiting: self.shared.waiting_at(pool.id),
+            waiting: self.shared.queued_for_pool(pool.id),
         };
         let (share, waited_for) = self.leader.with_state(|state| state.share(pool.id, self.node));
         let share = share.filter(|_| waited_for.is_none());
-        view.own_share = share.map(|share| PoolView::of(&pool.name, &share, None).limits);
+        view.own_share = share.map(|share| PoolView::from_limits(&pool.name, &share, None).limits);
         let mode = pool.mode.unwrap_or_default();
         let (own, set_by) = self.leader.with_state(|state| {
             let rules = state.time_rules();
-            (own_limits(rules, &pool.name, pool.limits), set_by(rules, &pool.name, pool.limits))
+            (base_limits(rules, &pool.name, pool.limits), limit_origins(rules, &pool.name, pool.limits))
         });
         view.sources = sources(&self.seeds, &pool.name, &pool.limits, mode, &set_by);
         view.set_by = set_by;
-        let differs = self.seeds.in_file(&pool.name).filter(|seed| seed.limits != own || seed.mode != mode);
+        let differs = self.seeds.file_entry(&pool.name).filter(|seed| seed.limits != own || seed.mode != mode);
         view.in_file = differs.map(|seed| PoolChange {
             degraded_mode: Some(seed.mode),
-            ..PoolView::of(&pool.name, &seed.limits, context).limits
+            ..PoolView::from_limits(&pool.name, &seed.limits, context).limits
         });
         let provider = pool.provider;
         view.provider = (provider.limits != PoolLimits::default()).then(|| {
-            let limits = PoolView::of(&pool.name, &provider.limits, None).limits;
+            let limits = PoolView::from_limits(&pool.name, &provider.limits, None).limits;
             PoolChange { burst_tokens: None, burst_requests: None, ..limits }
         });
         let now = self.leader.stamp();
@@ -156,36 +156,36 @@ impl Capacity {
     }
 
     /// Returns a pool's limits in this node's copy of the ledger, without its usage on other nodes.
-    pub(crate) fn known_pool(&self, name: &str) -> Option<PoolView> {
-        Some(self.shown(&self.pool(name)?, Held::default()))
+    pub(crate) fn local_pool(&self, name: &str) -> Option<PoolView> {
+        Some(self.pool_view(&self.pool(name)?, HeldCapacity::default()))
     }
 
     /// Waits briefly for changes that were made through other nodes. Without a majority, this node's copy is used as it is.
     pub(crate) async fn try_catch_up(&self) {
-        let _ = tokio::time::timeout(CATCH_UP_MAX, self.leader.catches_up()).await;
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, self.leader.catch_up()).await;
     }
 
     /// Returns all pools, as up to date as the cluster is at the time of the call.
     pub(crate) async fn list_pools(&self) -> Result<Vec<PoolView>, AdminError> {
-        self.catches_up().await?;
-        Ok(self.list_known_pools().await)
+        self.catch_up().await?;
+        Ok(self.list_local_pools().await)
     }
 
     /// Returns all pools in this node's copy of the ledger. The limits may be outdated.
-    pub(crate) async fn list_known_pools(&self) -> Vec<PoolView> {
+    pub(crate) async fn list_local_pools(&self) -> Vec<PoolView> {
         self.cluster_use.refresh().await;
-        let held = self.cluster_use.held();
+        let held = self.cluster_use.total_leases();
         let of = |pool: &LedgerPool| held.get(&pool.id).copied().unwrap_or_default();
         // The pool of a removed model is hidden once it has no limits and no running requests.
         let is_known = |pool: &&LedgerPool| {
-            !self.seeds.is_gone(&pool.name) || pool.limits != PoolLimits::default() || of(pool).in_use > 0
+            !self.seeds.is_orphaned(&pool.name) || pool.limits != PoolLimits::default() || of(pool).in_use > 0
         };
-        self.all_pools().iter().filter(is_known).map(|pool| self.shown(pool, of(pool))).collect()
+        self.all_pools().iter().filter(is_known).map(|pool| self.pool_view(pool, of(pool))).collect()
     }
 
     /// Waits until this node's copy of the ledger has caught up with the cluster.
-    async fn catches_up(&self) -> Result<(), AdminError> {
-        let caught_up = self.leader.catches_up().await;
+    async fn catch_up(&self) -> Result<(), AdminError> {
+        let caught_up = self.leader.catch_up().await;
         caught_up.then_some(()).ok_or_else(|| AdminError::Unavailable("a majority of the group".to_owned()))
     }
 
@@ -198,13 +198,13 @@ impl Capacity {
     async fn propose_all(&self, ops: Vec<Op>) -> Result<Option<Outcome>, AdminError> {
         match self.leader.propose(ops).await {
             Ok(outcomes) => {
-                self.shared.learn_pools();
+                self.shared.reload_pools();
                 Ok(outcomes.into_iter().next())
             }
-            Err(Unproposed::NotLeader { .. } | Unproposed::Stopped(_)) => {
+            Err(ProposeError::NotLeader { .. } | ProposeError::Stopped(_)) => {
                 Err(AdminError::Unavailable("the ledger".to_owned()))
             }
-            Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+            Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(
                 "Check the model's limits with `gateway model limits list` before you try again.".to_owned(),
             )),
         }
@@ -235,8 +235,8 @@ impl Capacity {
         let request_us_max = seed.request_us_max();
         // The ledger replaces all limits together, and only at the version that was read. Retrying on a conflict
         // preserves concurrent changes to the limits that `change` omits.
-        for _ in 0..CHANGES_MAX {
-            self.catches_up().await?;
+        for _ in 0..ATTEMPTS_MAX {
+            self.catch_up().await?;
             let (now, read) = self.pool(&name).map(|pool| (pool.limits, pool.version)).unwrap_or_default();
             if version.is_some_and(|version| version != read) {
                 return Err(AdminError::Stale(format!(
@@ -244,17 +244,17 @@ impl Capacity {
                      Review them and try again."
                 )));
             }
-            let limits = change.over(now)?;
+            let limits = change.apply_to(now)?;
             let op = Op::ChangePool { name: seed.name.clone(), version: read, limits, request_us_max };
-            let held = self.leader.with_state(|state| held(state.time_rules(), &name, &change));
+            let held = self.leader.with_state(|state| override_op(state.time_rules(), &name, &change));
             if let Some(Outcome::Pool(_)) = self.propose_all([op].into_iter().chain(held).collect()).await? {
                 if let Some(mode) = change.degraded_mode {
                     self.propose(mode_op(&self.leader, &seed.name, mode, self.share_percent)).await?;
                 }
                 let pool = self.pool(&name).ok_or_else(|| AdminError::not_found("model limits", &name))?;
                 self.cluster_use.refresh().await;
-                let held = self.cluster_use.held().get(&pool.id).copied();
-                return Ok(self.shown(&pool, held.unwrap_or_default()));
+                let held = self.cluster_use.total_leases().get(&pool.id).copied();
+                return Ok(self.pool_view(&pool, held.unwrap_or_default()));
             }
         }
         Err(AdminError::Stale(format!(
@@ -264,7 +264,7 @@ impl Capacity {
 
     /// Removes a pool's limits. A configured pool becomes unlimited, and a pool that is not configured is deleted.
     pub(crate) async fn remove_pool(&self, name: String) -> Result<(), AdminError> {
-        self.catches_up().await?;
+        self.catch_up().await?;
         if self.pool(&name).is_none() {
             return Err(AdminError::not_found("model limits", &name));
         }
@@ -280,7 +280,7 @@ impl Capacity {
     }
 }
 
-impl Board for Capacity {
+impl LimitStatus for Capacity {
     fn rates(&self, pool: &str, tenants: &Tenants) -> Rates {
         let stamp = self.leader.stamp();
         let (pool, of_tenants) = self.leader.with_state(|state| {
@@ -290,7 +290,7 @@ impl Board for Capacity {
         let Some(pool) = pool else { return Rates::default() };
         let (held, of_caller) = {
             let state = self.shared.lock();
-            (state.holder.holds(pool.id), state.holder.holds_of_caller(tenants))
+            (state.holder.pool_holdings(pool.id), state.holder.caller_holdings(tenants))
         };
         let (_, tokens, requests) = held;
         let mut rates = Rates {
@@ -313,7 +313,7 @@ impl Board for Capacity {
     }
 
     fn pools(&self) -> Vec<PoolGauge> {
-        let held = self.cluster_use.held();
+        let held = self.cluster_use.total_leases();
         let gauge = |pool: LedgerPool| {
             let used = pool_use(&pool, held.get(&pool.id).copied().unwrap_or_default());
             PoolGauge {
@@ -330,8 +330,8 @@ impl Board for Capacity {
         self.pool(pool).map(|pool| pool.limits)
     }
 
-    fn waiting(&self) -> Vec<u64> {
-        self.shared.waiting()
+    fn queued_by_priority(&self) -> Vec<u64> {
+        self.shared.queued_by_priority()
     }
 
     fn queues(&self) -> Vec<Queue> {
@@ -339,7 +339,7 @@ impl Board for Capacity {
     }
 
     fn starvation_prevented(&self) -> u64 {
-        self.shared.aged()
+        self.shared.aged_grants()
     }
 
     fn inversion_max(&self) -> Duration {
@@ -348,7 +348,7 @@ impl Board for Capacity {
 
     fn lease_age(&self) -> Option<Duration> {
         let until = self.shared.lock().holder.lease_until();
-        let sent_us = until.0.checked_sub(lease_end(Boot(0)).0)?;
+        let sent_us = until.0.checked_sub(lease_end(BootTime(0)).0)?;
         Some(Duration::from_micros(clock_now().0.saturating_sub(sent_us)))
     }
 
@@ -374,21 +374,21 @@ impl Board for Capacity {
 
     fn health(&self) -> Health {
         if self.leader.group().fatal().borrow().is_some() {
-            return Health::NotReady(LEFT);
+            return Health::NotReady(LEFT_REASON);
         }
         if self.leader.with_state(|state| state.is_leaving(self.node)) {
-            return Health::NotReady(DRAINED);
+            return Health::NotReady(DRAINED_REASON);
         }
         // A lease was also confirmed by a majority, and a busy node always has a lease.
         let has_lease = self.shared.lock().holder.lease_until() > clock_now();
         let contact = self.leader.group().contact();
-        let modes = match (contact, self.shared.modes()) {
+        let modes = match (contact, self.shared.degraded_modes()) {
             (Contact::Alone, _) if has_lease => return Health::Ready,
-            (Contact::Removed, _) => return Health::NotReady(REMOVED),
+            (Contact::Removed, _) => return Health::NotReady(REMOVED_REASON),
             (Contact::Confirmed, None) => return Health::Ready,
             (_, Some(modes)) => modes,
             // These are the modes that would apply if a request arrived.
-            (Contact::Alone, None) => self.shared.modes_when_alone(),
+            (Contact::Alone, None) => self.shared.modes_if_isolated(),
         };
         for mode in [DegradedMode::FailOpen, DegradedMode::FairShare] {
             if modes.contains(&mode) {
@@ -398,22 +398,22 @@ impl Board for Capacity {
         Health::NotReady("this node cannot reach a majority of the cluster")
     }
 
-    fn modes(&self) -> Vec<DegradedMode> {
+    fn degraded_modes(&self) -> Vec<DegradedMode> {
         let has_lease = self.shared.lock().holder.lease_until() > clock_now();
-        let mut modes = match (self.leader.group().contact(), self.shared.modes()) {
+        let mut modes = match (self.leader.group().contact(), self.shared.degraded_modes()) {
             (_, Some(modes)) => modes,
             // Report the modes that would apply if a request arrived, so that an alert does not depend on traffic.
-            (Contact::Alone, None) if !has_lease => self.shared.modes_when_alone(),
+            (Contact::Alone, None) if !has_lease => self.shared.modes_if_isolated(),
             _ => return Vec::new(),
         };
-        if modes.is_empty() || !self.shared.knows_pools(self.seeds.all().keys().map(|name| &**name)) {
+        if modes.is_empty() || !self.shared.has_pools(self.seeds.all().keys().map(|name| &**name)) {
             modes.push(DegradedMode::FailClosed);
         }
         modes
     }
 
-    fn degraded(&self, pool: &str) -> Option<&'static str> {
-        self.shared.mode(pool).map(mode_name)
+    fn degraded_mode_name(&self, pool: &str) -> Option<&'static str> {
+        self.shared.degraded_mode(pool).map(mode_name)
     }
 
     fn served_without_lease(&self) -> (u64, u64) {
@@ -424,10 +424,10 @@ impl Board for Capacity {
 fn gauge(bucket: BucketView, held: u64) -> RateGauge {
     let remaining = (bucket.level + held).min(bucket.limit.burst);
     let missing = bucket.limit.burst - remaining + bucket.debt;
-    RateGauge { limit: bucket.limit.burst, remaining, reset: filling(missing, bucket.limit.rate) }
+    RateGauge { limit: bucket.limit.burst, remaining, reset: refill_time(missing, bucket.limit.rate) }
 }
 
-fn filling(units: u64, rate: Rate) -> Duration {
+fn refill_time(units: u64, rate: Rate) -> Duration {
     let us = u128::from(units) * u128::from(rate.per_us) / u128::from(rate.units.max(1));
     Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX))
 }

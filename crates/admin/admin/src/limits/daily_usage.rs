@@ -7,23 +7,23 @@ use jobs::{Job, Schedule};
 use ledger::entry::Retry;
 use ledger::model::{QuotaWindow, Scope, ScopeKind};
 use std::time::Duration;
-use store::identity::{DayUse, Identity, StoreError};
+use store::identity::{DailyUsage, Identity, StoreError};
 
 /// The interval at which the leader copies the usage.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-const EXTRAS_EVERY: Duration = Duration::from_secs(1);
+const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of tenants that are read from the ledger and written to the database in one batch.
-const PAGE: usize = 256;
+const PAGE_SIZE: usize = 256;
 /// The maximum number of pages per run. The next run continues after the last page.
 const PAGES_MAX: usize = 8;
 
 impl QuotaLedger {
     /// Starts the job with which the leader removes temporary extra quota that has expired.
-    fn end_extras(identity: &Identity) {
+    fn start_extra_expiry(identity: &Identity) {
         let job = Job::new("extra-quota-expiry").leader_only().needs_database();
-        identity.jobs().schedule(job, Schedule::every(EXTRAS_EVERY), identity.clone(), |identity| {
+        identity.jobs().schedule(job, Schedule::every(EXPIRY_INTERVAL), identity.clone(), |identity| {
             Box::pin(async move {
-                identity.end_extras(clock::wall_us()).await?;
+                identity.expire_increases(clock::wall_us()).await?;
                 Ok(())
             })
         });
@@ -31,18 +31,18 @@ impl QuotaLedger {
 
     /// Starts the leader's quota jobs, which write each key's daily usage to the database and expire extra quota.
     pub fn start_jobs(self, identity: &Identity) {
-        Self::end_extras(identity);
+        Self::start_extra_expiry(identity);
         let job = Job::new("daily-usage").leader_only().needs_database();
         let state = (self, identity.clone(), None::<Scope>);
-        identity.jobs().schedule(job, Schedule::every(LOOK_EVERY), state, |(quotas, identity, after)| {
+        identity.jobs().schedule(job, Schedule::every(WRITE_INTERVAL), state, |(quotas, identity, after)| {
             Box::pin(async move { Ok(quotas.write_pages(identity, after).await?) })
         });
     }
 
     async fn write_pages(&self, identity: &Identity, after: &mut Option<Scope>) -> Result<(), StoreError> {
         for _ in 0..PAGES_MAX {
-            let (all, last) = self.day_use(*after);
-            identity.note_day_use(&all).await?;
+            let (all, last) = self.daily_usage_page(*after);
+            identity.record_daily_usage(&all).await?;
             *after = last;
             if last.is_none() {
                 return Ok(());
@@ -53,21 +53,21 @@ impl QuotaLedger {
 
     /// Returns the daily usage of the keys in one page of tenants, and the cursor for the next page. The cursor is
     /// `None` after the last page.
-    fn day_use(&self, after: Option<Scope>) -> (Vec<DayUse>, Option<Scope>) {
+    fn daily_usage_page(&self, after: Option<Scope>) -> (Vec<DailyUsage>, Option<Scope>) {
         let now = clock::wall_us();
         let today = self.calendar.windows(now).day;
-        let page = self.leader.with_state(|state| state.quotas_behind(after, PAGE));
-        let last = page.last().filter(|_| page.len() == PAGE).map(|(scope, _)| *scope);
+        let page = self.leader.with_state(|state| state.quotas_after(after, PAGE_SIZE));
+        let last = page.last().filter(|_| page.len() == PAGE_SIZE).map(|(scope, _)| *scope);
         let of_keys = page.iter().filter(|(scope, _)| scope.kind == ScopeKind::Key);
         let all = of_keys.filter_map(|(scope, quotas)| {
             // For a moment after midnight, the ledger still has the previous day's window.
             let quota = quotas.iter().find(|quota| quota.kind == QuotaWindow::Day.tokens())?;
             let left = self
                 .calendar
-                .until(quota.next, now)
+                .time_until_reset(quota.next, now)
                 .filter(|_| quota.next != Retry::NextDay || quota.window == today)?;
             let resets_at = now.saturating_add(u64::try_from(left.as_micros()).unwrap_or(0));
-            Some(DayUse { key: scope.id, used: quota.used, resets_at })
+            Some(DailyUsage { key: scope.id, used: quota.used, resets_at })
         });
         (all.collect(), last)
     }

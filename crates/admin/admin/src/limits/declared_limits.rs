@@ -1,17 +1,17 @@
 //! The configured settings of each pool: its declared limits and maximum request duration. The table changes with the
 //! served models.
 
-use engine::admission::Seed;
+use engine::admission::PoolSeed;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The pools that the configuration declares, by name. Clones share the same table.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SeedTable(Arc<RwLock<Moment>>);
+pub(crate) struct SeedTable(Arc<RwLock<SeedState>>);
 
 #[derive(Debug, Default)]
-struct Moment {
+struct SeedState {
     seeds: Seeds,
     /// The models that were once added, used to recognize those that are no longer served.
     gone: BTreeSet<String>,
@@ -25,11 +25,11 @@ pub(crate) struct ClusterEntry {
     /// The limit keys that the model's settings contain.
     pub(crate) keys: BTreeSet<String>,
     /// The file's declaration of the same pool.
-    pub(crate) in_file: Option<Seed>,
+    pub(crate) in_file: Option<PoolSeed>,
 }
 
 /// A snapshot of the declared pools, by name.
-pub(crate) type Seeds = Arc<BTreeMap<Arc<str>, Seed>>;
+pub(crate) type Seeds = Arc<BTreeMap<Arc<str>, PoolSeed>>;
 
 impl SeedTable {
     /// Returns all declared pools.
@@ -38,12 +38,12 @@ impl SeedTable {
     }
 
     /// Returns the declaration of one pool.
-    pub(crate) fn get(&self, name: &str) -> Option<Seed> {
+    pub(crate) fn get(&self, name: &str) -> Option<PoolSeed> {
         self.all().get(name).cloned()
     }
 
     /// Replaces all declared pools.
-    pub(crate) fn put(&self, seeds: impl IntoIterator<Item = Seed>) {
+    pub(crate) fn put(&self, seeds: impl IntoIterator<Item = PoolSeed>) {
         let seeds = seeds.into_iter().map(|seed| (seed.name.clone(), seed)).collect();
         self.0.write().seeds = Arc::new(seeds);
     }
@@ -59,17 +59,17 @@ impl SeedTable {
     }
 
     /// Returns the declaration of a pool by this node's file.
-    pub(crate) fn in_file(&self, name: &str) -> Option<Seed> {
+    pub(crate) fn file_entry(&self, name: &str) -> Option<PoolSeed> {
         self.cluster_entry(name).map_or_else(|| self.get(name), |entry| entry.in_file)
     }
 
     /// Records the models that were added at some point, whether or not they are still served.
-    pub(crate) fn knew(&self, models: BTreeSet<String>) {
+    pub(crate) fn record_added_models(&self, models: BTreeSet<String>) {
         self.0.write().gone = models;
     }
 
     /// Returns whether a pool is left over from a removed model.
-    pub(crate) fn is_gone(&self, name: &str) -> bool {
+    pub(crate) fn is_orphaned(&self, name: &str) -> bool {
         let now = self.0.read();
         !now.seeds.contains_key(name) && now.gone.contains(name.split_once('@').map_or(name, |(model, _)| model))
     }

@@ -7,10 +7,10 @@ mod sources;
 mod tables;
 mod writer;
 
-pub(crate) use edit_plan::{EditPlan, NamedKeys, named_keys};
+pub(crate) use edit_plan::{EditPlan, SpecifiedKeys, specified_keys};
 pub(crate) use file::FileLimits;
 pub(crate) use sources::{cluster_entries, sources};
-pub(crate) use tables::{show_in_effect, with_current_limits};
+pub(crate) use tables::{show_active_limits, with_current_limits};
 pub(crate) use writer::LimitWriter;
 
 use crate::limits::pool_view::{PoolChange, PoolView};
@@ -72,7 +72,7 @@ impl Limit {
 }
 
 /// Returns the limits that a configuration declares for each model, and for each target that has limits (`MODEL@TARGET`).
-fn declared(config: &Config) -> BTreeMap<String, Settings> {
+fn declared_settings(config: &Config) -> BTreeMap<String, Settings> {
     macro_rules! numbers {
         ($table:expr) => {
             [
@@ -116,8 +116,8 @@ fn to_change(settings: &Settings) -> PoolChange {
 
 /// Returns the shortest settings that declare these limits. Equal limits give equal settings.
 fn to_settings(limits: &PoolLimits, mode: DegradedMode) -> Settings {
-    let mut change = PoolChange { degraded_mode: Some(mode), ..PoolView::of("", limits, None).limits };
-    let defaults = PoolChange { burst_tokens: None, burst_requests: None, ..change }.over(PoolLimits::default());
+    let mut change = PoolChange { degraded_mode: Some(mode), ..PoolView::from_limits("", limits, None).limits };
+    let defaults = PoolChange { burst_tokens: None, burst_requests: None, ..change }.apply_to(PoolLimits::default());
     let defaults = defaults.unwrap_or_default();
     change.burst_tokens.take_if(|_| defaults.tokens == limits.tokens);
     change.burst_requests.take_if(|_| defaults.requests == limits.requests);
@@ -127,12 +127,12 @@ fn to_settings(limits: &PoolLimits, mode: DegradedMode) -> Settings {
 }
 
 /// Returns `settings` after a patch, in the form of [`to_settings`]. In a patch, 0 removes a limit.
-fn patched(settings: &Settings, patch: &Settings) -> Settings {
+fn apply_patch(settings: &Settings, patch: &Settings) -> Settings {
     let before = to_change(settings);
     let change = to_change(patch);
-    let limits = before.over(PoolLimits::default()).unwrap_or_default();
+    let limits = before.apply_to(PoolLimits::default()).unwrap_or_default();
     to_settings(
-        &change.over(limits).unwrap_or(limits),
+        &change.apply_to(limits).unwrap_or(limits),
         change.degraded_mode.or(before.degraded_mode).unwrap_or_default(),
     )
 }
@@ -183,7 +183,7 @@ mod tests {
         ] {
             let current = settings(&current);
             let patch = patch(&settings(&declared), &settings(after), |key| key == named, &current);
-            let mut result = patched(&current, &patch);
+            let mut result = apply_patch(&current, &patch);
             assert_eq!(result.remove(DEGRADED_MODE), Some(json!("fail_open")));
             assert_eq!(Value::Object(result), expected, "{after} {named}");
         }

@@ -55,20 +55,20 @@ impl PoolChange {
     ///
     /// # Errors
     /// Returns [`AdminError::Invalid`] if two fields conflict or a burst has no rate.
-    pub fn over(&self, now: PoolLimits) -> Result<PoolLimits, AdminError> {
+    pub fn apply_to(&self, now: PoolLimits) -> Result<PoolLimits, AdminError> {
         self.check()?;
         let tokens = rate(self.tokens_per_sec, self.tokens_per_min);
         let requests = rate(self.rps, self.rpm);
         Ok(PoolLimits {
             tokens: bucket(now.tokens, tokens, ("burst_tokens", self.burst_tokens), |rate| rate.burst(4))?,
-            requests: bucket(now.requests, requests, ("burst_requests", self.burst_requests), Rate::burst_of_requests)?,
+            requests: bucket(now.requests, requests, ("burst_requests", self.burst_requests), Rate::request_burst)?,
             concurrent: match self.concurrent {
                 None => now.concurrent,
                 Some(0) => None,
                 concurrent => concurrent,
             },
-            input_tokens: by_minute(now.input_tokens, self.input_tokens_per_min),
-            output_tokens: by_minute(now.output_tokens, self.output_tokens_per_min),
+            input_tokens: per_minute_bucket(now.input_tokens, self.input_tokens_per_min),
+            output_tokens: per_minute_bucket(now.output_tokens, self.output_tokens_per_min),
         })
     }
 
@@ -91,7 +91,7 @@ impl PoolChange {
 
 /// Returns a per-minute limit that can be used in a single burst, which is how providers count. Keeps `now` if no value
 /// is given.
-fn by_minute(now: Option<BucketLimit>, asked: Option<u64>) -> Option<BucketLimit> {
+fn per_minute_bucket(now: Option<BucketLimit>, asked: Option<u64>) -> Option<BucketLimit> {
     match asked {
         None => now,
         Some(0) => None,
@@ -205,7 +205,7 @@ pub struct PoolUsage {
 
 impl PoolView {
     /// Returns the name, the value and the source of each limit that is set or was removed.
-    pub fn described_limits(&self) -> Vec<[String; 3]> {
+    pub fn describe_limits(&self) -> Vec<[String; 3]> {
         let limits = &self.limits;
         let rate = |per_sec: Option<u64>, per_min: Option<u64>, burst: Option<u64>| {
             let per_min = || per_min.map(|units| format!("{}/min", count(units)));
@@ -235,9 +235,9 @@ impl PoolView {
     }
 
     /// Builds a view of the ledger's `limits`, without usage or values from the configuration file.
-    pub fn of(model: &str, limits: &PoolLimits, context: Option<u64>) -> Self {
-        let (tokens_per_sec, tokens_per_min) = shown(limits.tokens);
-        let (rps, rpm) = shown(limits.requests);
+    pub fn from_limits(model: &str, limits: &PoolLimits, context: Option<u64>) -> Self {
+        let (tokens_per_sec, tokens_per_min) = split_rate(limits.tokens);
+        let (rps, rpm) = split_rate(limits.requests);
         let limits = PoolChange {
             tokens_per_sec,
             tokens_per_min,
@@ -258,7 +258,7 @@ impl PoolView {
 
 /// Returns a rate as either per second or per minute. The ledger stores the fraction, so the original unit is
 /// preserved.
-fn shown(bucket: Option<BucketLimit>) -> (Option<u64>, Option<u64>) {
+fn split_rate(bucket: Option<BucketLimit>) -> (Option<u64>, Option<u64>) {
     match bucket.map(|bucket| bucket.rate) {
         None => (None, None),
         Some(Rate { units, per_us: 1_000_000 }) => (Some(units), None),
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     fn over(now: PoolLimits, change: PoolChange) -> Result<PoolLimits, String> {
-        change.over(now).map_err(|error| error.to_string())
+        change.apply_to(now).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -321,7 +321,7 @@ mod tests {
             context: Some(9),
             ..Default::default()
         };
-        let view = PoolView::of("m", &change.over(PoolLimits::default()).unwrap(), Some(9));
+        let view = PoolView::from_limits("m", &change.apply_to(PoolLimits::default()).unwrap(), Some(9));
         assert_eq!((view.model.as_str(), view.limits), ("m", change));
     }
 }

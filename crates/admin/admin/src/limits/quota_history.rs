@@ -5,35 +5,39 @@ use ledger::model::{LocalClock, QuotaKind, QuotaUnit};
 use std::ops::Range;
 use store::db::Database;
 use store::identity::StoreError;
-use store::usage::{Bound, By, Only, Period, ReportRow, SummaryError, UsageSum, usage_report};
+use store::usage::{Bound, GroupBy, Period, ReportFilter, ReportRow, SummaryError, UsageSum, usage_report};
 
-const QUARTER_US: u64 = 900_000_000;
+const QUARTER_HOUR_US: u64 = 900_000_000;
 /// The maximum length of a window in quarter hours. Only a lifetime quota has a longer window.
 const WINDOW_QUARTERS_MAX: u64 = 32 * 96;
 
 /// Returns the quota window that contains `wall_us`, for a tenant with the given clock.
 pub(crate) fn window_at(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
     let windows = calendar.windows(wall_us);
-    clock.map_or(windows, |clock| windows.at(clock.ahead)).of(kind)
+    clock.map_or(windows, |clock| windows.with_offset(clock.ahead)).get(kind)
 }
 
 /// Returns the start time of the quota window that contains `wall_us`.
-pub(crate) fn window_begins_us(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
+pub(crate) fn window_start_us(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
     if kind.is_total() {
         return 0;
     }
     let window = window_at(calendar, clock, kind, wall_us);
-    let mut before = (wall_us / QUARTER_US).saturating_sub(WINDOW_QUARTERS_MAX);
-    let mut within = wall_us / QUARTER_US;
+    let mut before = (wall_us / QUARTER_HOUR_US).saturating_sub(WINDOW_QUARTERS_MAX);
+    let mut within = wall_us / QUARTER_HOUR_US;
     while within - before > 1 {
         let middle = before.midpoint(within);
-        if window_at(calendar, clock, kind, middle * QUARTER_US) == window { within = middle } else { before = middle }
+        if window_at(calendar, clock, kind, middle * QUARTER_HOUR_US) == window {
+            within = middle
+        } else {
+            before = middle
+        }
     }
-    within * QUARTER_US
+    within * QUARTER_HOUR_US
 }
 
 /// Returns the amount of a usage total that counts against a quota of this kind.
-pub(crate) fn counted_of(kind: QuotaKind, sum: &UsageSum) -> u64 {
+pub(crate) fn quota_amount(kind: QuotaKind, sum: &UsageSum) -> u64 {
     match kind.unit() {
         QuotaUnit::Tokens => sum.charged_tokens,
         QuotaUnit::Money => u64::try_from(sum.cost_nano_usd).unwrap_or(0),
@@ -43,10 +47,10 @@ pub(crate) fn counted_of(kind: QuotaKind, sum: &UsageSum) -> u64 {
 
 /// Returns the usage in a time range. The range is rounded to quarter hours if only totals are retained for that
 /// period.
-pub(crate) async fn sums_between(
+pub(crate) async fn totals_between(
     database: &Database,
-    by: &[By],
-    only: &Only,
+    by: &[GroupBy],
+    only: &ReportFilter,
     time: Range<u64>,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, StoreError> {
@@ -56,7 +60,7 @@ pub(crate) async fn sums_between(
         usage_report(database, by, only, Period { from, to }, calendar)
     };
     let rows = match of(1).await {
-        Err(SummaryError::OnlySum) => of(QUARTER_US).await,
+        Err(SummaryError::OnlySum) => of(QUARTER_HOUR_US).await,
         rows => rows,
     };
     let rows = rows.map(|rows| rows.into_iter().filter(|row| row.sum.has_usage()).collect());
@@ -74,12 +78,12 @@ mod tests {
     #[test]
     fn a_window_starts_in_its_tenants_time_zone() {
         let us = |time: &str| u64::try_from(time.parse::<jiff::Timestamp>().unwrap().as_microsecond()).unwrap();
-        let berlin = Calendar::of("Europe/Berlin").unwrap();
+        let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
         let now = us("2026-12-24T13:10:00Z");
-        let begins = [Hour, Day, Week, Month, Total].map(|window| window_begins_us(&berlin, None, window.money(), now));
+        let begins = [Hour, Day, Week, Month, Total].map(|window| window_start_us(&berlin, None, window.budget(), now));
         let expected = ["12-24T13", "12-23T23", "12-20T23", "11-30T23"].map(|at| us(&format!("2026-{at}:00:00Z")));
         assert_eq!((&begins[..4], begins[4]), (&expected[..], 0));
         let kathmandu = Some(LocalClock { ahead: 23, since: 0 });
-        assert_eq!(window_begins_us(&berlin, kathmandu, Day.tokens(), now), us("2026-12-23T18:15:00Z"));
+        assert_eq!(window_start_us(&berlin, kathmandu, Day.tokens(), now), us("2026-12-23T18:15:00Z"));
     }
 }

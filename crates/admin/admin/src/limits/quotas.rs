@@ -6,7 +6,7 @@ use gateway_config::calendar::Calendar;
 use ledger::entry::{Op, Outcome, Retry};
 use ledger::model::{QuotaKind, Scope, TenantLimits, Windows};
 use ledger::state::{QuotaTotal, QuotaView};
-use raft::{Leader, Unproposed};
+use raft::{Leader, ProposeError};
 
 /// The usage of a quota in the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) struct QuotaUse {
 
 impl QuotaUse {
     /// Returns whether at least `percent` percent of the quota is used or reserved.
-    pub(crate) fn is_near(&self, percent: u64) -> bool {
+    pub(crate) fn is_near_limit(&self, percent: u64) -> bool {
         let taken = u128::from(self.used) + u128::from(self.pending);
         self.most > 0 && taken * 100 >= u128::from(self.most) * u128::from(percent)
     }
@@ -49,7 +49,7 @@ impl QuotaLedger {
         Self { leader, calendar }
     }
 
-    fn shown(&self, quota: &QuotaView) -> QuotaUse {
+    fn usage_view(&self, quota: &QuotaView) -> QuotaUse {
         QuotaUse {
             kind: quota.kind,
             most: quota.limit.most,
@@ -63,7 +63,7 @@ impl QuotaLedger {
     }
 
     fn resets_in_us(&self, next: Retry) -> Option<u64> {
-        let wait = self.calendar.until(next, clock::wall_us())?;
+        let wait = self.calendar.time_until_reset(next, clock::wall_us())?;
         u64::try_from(wait.as_micros()).ok()
     }
 
@@ -88,7 +88,7 @@ impl QuotaLedger {
         match self.leader.propose(ops.collect()).await {
             Ok(outcomes) if outcomes.contains(&Outcome::Done) => Ok(()),
             Ok(_) => Err(AdminError::NotFound("quota".to_owned())),
-            Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+            Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(
                 "Check the quota with `gateway quota show` before you try again.".to_owned(),
             )),
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
@@ -96,15 +96,15 @@ impl QuotaLedger {
     }
 
     /// Returns the usage of a tenant's quotas, as far as the ledger tracks any.
-    pub(crate) fn of(&self, scope: Scope) -> Vec<QuotaUse> {
+    pub(crate) fn usage(&self, scope: Scope) -> Vec<QuotaUse> {
         let now = self.leader.stamp();
         let view = self.leader.with_state(|state| state.tenant_view(scope, now));
-        view.map(|view| view.quotas.iter().map(|quota| self.shown(quota)).collect()).unwrap_or_default()
+        view.map(|view| view.quotas.iter().map(|quota| self.usage_view(quota)).collect()).unwrap_or_default()
     }
 
     /// Returns the state of a tenant's quota that has no usage.
-    pub(crate) fn unused(&self, limits: &TenantLimits, kind: QuotaKind) -> QuotaUse {
-        let window = limits.windows(self.windows()).of(kind);
+    pub(crate) fn empty_usage(&self, limits: &TenantLimits, kind: QuotaKind) -> QuotaUse {
+        let window = limits.windows(self.windows()).get(kind);
         QuotaUse {
             kind,
             most: 0,
@@ -113,7 +113,7 @@ impl QuotaLedger {
             used: 0,
             pending: 0,
             used_before: 0,
-            resets_in_us: self.resets_in_us(Retry::of_window(limits.clock, kind, window)),
+            resets_in_us: self.resets_in_us(Retry::at_window_reset(limits.clock, kind, window)),
         }
     }
 
@@ -129,7 +129,9 @@ impl QuotaLedger {
 
     /// Returns up to `most` tenants with known quota usage, in order, starting after `after`.
     pub(crate) fn list(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaUse>)> {
-        let page = self.leader.with_state(|state| state.quotas_behind(after, most));
-        page.iter().map(|(scope, quotas)| (*scope, quotas.iter().map(|quota| self.shown(quota)).collect())).collect()
+        let page = self.leader.with_state(|state| state.quotas_after(after, most));
+        page.iter()
+            .map(|(scope, quotas)| (*scope, quotas.iter().map(|quota| self.usage_view(quota)).collect()))
+            .collect()
     }
 }

@@ -8,16 +8,16 @@ use jobs::{Job, Schedule};
 use ledger::entry::Op;
 use ledger::model::{Credential, Scope, TenantLimits};
 use parking_lot::Mutex;
-use raft::{Leader, Unproposed};
+use raft::{Leader, ProposeError};
 use std::sync::Arc;
 use std::time::Duration;
-use store::identity::{Identity, KeyHash, LedgerChange, OutboxRow, Verdicts};
+use store::identity::{Identity, KeyHash, LedgerChange, LedgerView, OutboxRow};
 
 /// The interval at which the leader polls the outbox.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DAY_US: u64 = 86_400_000_000;
 /// The number of days for which a revocation is kept after the key has expired.
-const REMEMBERED_DAYS: u64 = 366;
+const RETENTION_DAYS: u64 = 366;
 
 /// A handle to the ledger for API key operations. Clones share the same state.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ impl KeyLedger {
     ///
     /// Returns once the revocation is in effect on this node. Other nodes enforce it as soon as they receive it.
     pub(crate) async fn revoke(&self, what: Vec<Credential>, expires_wall_us: Option<u64>) -> Result<(), AdminError> {
-        let until_day = expires_wall_us.map_or(u64::MAX, |at| at / DAY_US + REMEMBERED_DAYS);
+        let until_day = expires_wall_us.map_or(u64::MAX, |at| at / DAY_US + RETENTION_DAYS);
         self.revoke_until(what, until_day).await
     }
 
@@ -50,8 +50,10 @@ impl KeyLedger {
     async fn revoke_until(&self, what: Vec<Credential>, until_day: u64) -> Result<(), AdminError> {
         let ops = what.iter().map(|&credential| Op::Revoke { credential, until_day }).collect();
         self.propose(ops).await.map_err(|error| match error {
-            Unproposed::NotLeader { .. } | Unproposed::Stopped(_) => AdminError::Unavailable("the ledger".to_owned()),
-            Unproposed::Indeterminate => {
+            ProposeError::NotLeader { .. } | ProposeError::Stopped(_) => {
+                AdminError::Unavailable("the ledger".to_owned())
+            }
+            ProposeError::Indeterminate => {
                 AdminError::Indeterminate("Repeat the command to make sure that access is revoked.".to_owned())
             }
         })?;
@@ -69,7 +71,7 @@ impl KeyLedger {
     }
 
     /// Starts the job that drops revoked and changed keys from memory when this node applies them.
-    pub fn follow(self, identity: &Identity) {
+    pub fn start_invalidation(self, identity: &Identity) {
         let changes = self.leader.group().with_machine(raft::Replica::changes);
         identity.attach(Arc::new(self));
         identity.jobs().supervise(
@@ -90,21 +92,21 @@ impl KeyLedger {
     }
 
     /// Starts the job with which the leader moves key changes from the outbox to the ledger.
-    pub fn bring_changes(self, identity: &Identity) {
+    pub fn start_outbox_relay(self, identity: &Identity) {
         let job = Job::new("key-changes").leader_only().needs_database();
-        identity.jobs().schedule(job, Schedule::every(LOOK_EVERY), (self, identity.clone()), |(keys, identity)| {
-            Box::pin(async move { Ok(keys.empty(identity).await?) })
+        identity.jobs().schedule(job, Schedule::every(POLL_INTERVAL), (self, identity.clone()), |(keys, identity)| {
+            Box::pin(async move { Ok(keys.drain_outbox(identity).await?) })
         });
     }
 
-    async fn empty(&self, identity: &Identity) -> Result<(), String> {
+    async fn drain_outbox(&self, identity: &Identity) -> Result<(), String> {
         for OutboxRow { id, what } in identity.outbox().await.map_err(|error| error.to_string())? {
             let op = match what {
                 LedgerChange::Ended(hash) => {
                     Some(Op::Revoke { credential: Credential::Hash(hash.0), until_day: u64::MAX })
                 }
                 LedgerChange::Limits(scope) => {
-                    let limits = identity.limits_of(scope).await.map_err(|error| error.to_string())?;
+                    let limits = identity.tenant_limits(scope).await.map_err(|error| error.to_string())?;
                     // No node can have limits that are older than the first version.
                     limits.filter(|limits| limits.version > 1).map(|limits| Op::SetTenant { limits })
                 }
@@ -117,12 +119,12 @@ impl KeyLedger {
         Ok(())
     }
 
-    async fn propose(&self, ops: Vec<Op>) -> Result<(), Unproposed> {
+    async fn propose(&self, ops: Vec<Op>) -> Result<(), ProposeError> {
         self.leader.propose(ops).await.map(drop)
     }
 }
 
-impl Verdicts for KeyLedger {
+impl LedgerView for KeyLedger {
     fn is_revoked(&self, hash: &[u8; 32], scopes: &[Scope]) -> bool {
         let is_ahead = |credential: &Credential| match credential {
             Credential::Hash(own) => own == hash,
@@ -133,15 +135,15 @@ impl Verdicts for KeyLedger {
             || self.ahead.lock().iter().any(is_ahead)
     }
 
-    fn knows_sign_in(&self) -> bool {
+    fn supports_sign_in(&self) -> bool {
         self.leader.with_state(|state| state.has_release(3))
     }
 
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits> {
-        self.leader.with_state(|state| match state.time_rules().limits_of(scope) {
+        self.leader.with_state(|state| match state.time_rules().effective_limits(scope) {
             // The scheduled limits replace any version other than their own.
             Some(limits) => Some(limits).filter(|limits| limits.version != version),
-            None => state.limits_of(scope).filter(|limits| limits.is_newer_than(version)),
+            None => state.tenant_limits(scope).filter(|limits| limits.is_newer_than(version)),
         })
     }
 }

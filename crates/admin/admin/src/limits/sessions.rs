@@ -4,7 +4,7 @@ use crate::error::AdminError;
 use ledger::entry::{Op, Outcome};
 use ledger::model::Scope;
 use ledger::state::SessionView;
-use raft::{Leader, Unproposed};
+use raft::{Leader, ProposeError};
 
 /// A handle to the ledger for session operations.
 #[derive(Clone, Debug)]
@@ -15,11 +15,11 @@ impl SessionLedger {
         Self(leader)
     }
 
-    async fn changed(&self, op: Op) -> Result<(), AdminError> {
+    async fn propose_change(&self, op: Op) -> Result<(), AdminError> {
         match self.0.propose(vec![op]).await {
             Ok(outcomes) if outcomes == [Outcome::Done] => Ok(()),
             Ok(_) => Err(AdminError::NotFound("session".to_owned())),
-            Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+            Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(
                 "Check the session with `gateway session list` before you try again.".to_owned(),
             )),
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
@@ -29,16 +29,16 @@ impl SessionLedger {
     /// Returns up to `most` sessions in order, starting after `after`. If `key` is given, only that key's sessions are
     /// returned.
     pub(crate) fn list(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
-        self.0.with_state(|state| state.sessions_behind(key, after, most))
+        self.0.with_state(|state| state.sessions_after(key, after, most))
     }
 
-    pub(crate) fn of(&self, scope: Scope) -> Option<SessionView> {
+    pub(crate) fn get(&self, scope: Scope) -> Option<SessionView> {
         self.0.with_state(|state| state.session(scope))
     }
 
     /// Stops a session, so that all its further requests are rejected.
     pub(crate) async fn stop(&self, scope: Scope, by: &str) -> Result<(), AdminError> {
-        self.changed(Op::ChangeSession { scope, stop: true, tokens: 0, cost_nano_usd: 0, by: by.into() }).await
+        self.propose_change(Op::ChangeSession { scope, stop: true, tokens: 0, cost_nano_usd: 0, by: by.into() }).await
     }
 
     /// Lets a session continue, and adds the given tokens and cost to its budget.
@@ -49,6 +49,6 @@ impl SessionLedger {
         cost_nano_usd: u64,
         by: &str,
     ) -> Result<(), AdminError> {
-        self.changed(Op::ChangeSession { scope, stop: false, tokens, cost_nano_usd, by: by.into() }).await
+        self.propose_change(Op::ChangeSession { scope, stop: false, tokens, cost_nano_usd, by: by.into() }).await
     }
 }

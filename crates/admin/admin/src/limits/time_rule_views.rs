@@ -8,11 +8,11 @@ use ledger::model::{PoolLimits, Scope, TimeRule, TimeRuleChange, TimedKind, Time
 use ledger::state::TimeRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The limits of a key, user or team that were set manually.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HeldLimits {
+pub(crate) struct ManualLimits {
     /// The owner of the limits.
     pub scope: Scope,
     /// The kinds of limit that were set.
@@ -39,7 +39,7 @@ pub(crate) struct TimeRuleEdit {
 impl TimeRuleEdit {
     /// Returns the schedule `now` with this change applied.
     #[must_use]
-    pub(crate) fn over(self, now: ConfiguredRule) -> ConfiguredRule {
+    pub(crate) fn apply_to(self, now: ConfiguredRule) -> ConfiguredRule {
         ConfiguredRule {
             days: self.days.unwrap_or(now.days),
             from: self.from.unwrap_or(now.from),
@@ -73,7 +73,7 @@ pub struct TimeRuleView {
 }
 
 /// The pool limits that schedules can set, by their user-visible names.
-const OF_POOLS: [(&str, TimedKind); 5] = [
+const POOL_LIMITS: [(&str, TimedKind); 5] = [
     ("tokens", TimedKind::Tokens),
     ("requests", TimedKind::Requests),
     ("concurrent", TimedKind::Concurrent),
@@ -84,23 +84,23 @@ const OF_POOLS: [(&str, TimedKind); 5] = [
 /// Builds the view of a schedule, including a comparison with this node's configuration.
 pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> TimeRuleView {
     let written: gateway_config::TimeRule = serde_json::from_str(&rule.text).unwrap_or_default();
-    let next = hours(&rule.text).and_then(|hours| hours.next_edge(wall_us));
+    let next = parse_hours(&rule.text).and_then(|hours| hours.next_boundary(wall_us));
     let in_file = in_file.map(|text| if *text == *rule.text { "same" } else { "differs" }.to_owned());
     TimeRuleView {
         name: rule.name.to_string(),
         rule: written,
-        in_force: rules.in_force().contains(&rule.name),
-        next_at: next.map(|(at, _)| moment(at)),
+        in_force: rules.active().contains(&rule.name),
+        next_at: next.map(|(at, _)| rfc3339(at)),
         next: next.map(|(_, begins)| if begins { "begins" } else { "ends" }.to_owned()),
         in_file,
     }
 }
 
 /// Returns the limits that a pool has when no schedule applies.
-pub(crate) fn own_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
+pub(crate) fn base_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
     let of = TimedSubject::Pool(pool.into());
     let mut limits = now;
-    for value in OF_POOLS.into_iter().filter_map(|(_, kind)| rules.own(&of, kind)) {
+    for value in POOL_LIMITS.into_iter().filter_map(|(_, kind)| rules.base_value(&of, kind)) {
         value.set_in_pool(&mut limits);
     }
     limits
@@ -110,31 +110,31 @@ pub(crate) fn own_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> Pool
 pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
     let of = TimedSubject::Pool(pool.into());
     let mut limits = now;
-    let scheduled = OF_POOLS.into_iter().filter(|(_, kind)| rules.by_hand(&of, *kind).is_none());
-    for value in scheduled.filter_map(|(_, kind)| rules.own(&of, kind)) {
+    let scheduled = POOL_LIMITS.into_iter().filter(|(_, kind)| rules.manual_override(&of, *kind).is_none());
+    for value in scheduled.filter_map(|(_, kind)| rules.base_value(&of, kind)) {
         value.set_in_pool(&mut limits);
     }
     limits
 }
 
 /// Describes the origin of each pool limit that a schedule affects.
-pub(crate) fn set_by(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap<String, String> {
+pub(crate) fn limit_origins(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap<String, String> {
     let of = TimedSubject::Pool(pool.into());
     let from = |(name, kind): (&str, TimedKind)| {
         let by_rule = rules.value(&of, kind);
-        let from = match (rules.by_hand(&of, kind), by_rule) {
+        let from = match (rules.manual_override(&of, kind), by_rule) {
             (Some(true), _) => "command, kept".to_owned(),
-            (_, Some((value, rule))) if kind.of_pool(&now) == Some(value) => format!("time rule {rule}"),
+            (_, Some((value, rule))) if kind.pool_value(&now) == Some(value) => format!("time rule {rule}"),
             (_, Some((_, rule))) => format!("command, until time rule {rule} changes it"),
             (_, None) => return None,
         };
         Some((name.to_owned(), from))
     };
-    OF_POOLS.into_iter().filter_map(from).collect()
+    POOL_LIMITS.into_iter().filter_map(from).collect()
 }
 
 /// Returns the kinds of pool limit that a change sets, in the form that schedules use.
-pub(crate) fn kinds_of(change: &PoolChange) -> Vec<TimedKind> {
+pub(crate) fn changed_kinds(change: &PoolChange) -> Vec<TimedKind> {
     let is_set = |kind: TimedKind| match kind {
         TimedKind::Tokens => {
             [change.tokens_per_sec, change.tokens_per_min, change.burst_tokens].iter().any(Option::is_some)
@@ -144,13 +144,13 @@ pub(crate) fn kinds_of(change: &PoolChange) -> Vec<TimedKind> {
         TimedKind::OutputTokens => change.output_tokens_per_min.is_some(),
         _ => change.concurrent.is_some(),
     };
-    OF_POOLS.into_iter().map(|(_, kind)| kind).filter(|kind| is_set(*kind)).collect()
+    POOL_LIMITS.into_iter().map(|(_, kind)| kind).filter(|kind| is_set(*kind)).collect()
 }
 
 /// Returns the operation that stops schedules from overwriting a change's values, if any schedule refers to the pool.
-pub(crate) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
+pub(crate) fn override_op(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
     let of = TimedSubject::Pool(pool.into());
-    let kinds = kinds_of(change);
+    let kinds = changed_kinds(change);
     let is_named = rules.rules().iter().flat_map(|rule| &rule.sets).any(|(subject, _)| *subject == of);
     let keep = change.keep == Some(true);
     let change = TimeRuleChange::Hold { of, kinds, keep, limits: None };
@@ -158,7 +158,7 @@ pub(crate) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option
 }
 
 /// Parses a schedule's hours. Returns `None` if this build cannot read the schedule.
-pub(crate) fn hours(text: &str) -> Option<Hours> {
+pub(crate) fn parse_hours(text: &str) -> Option<Hours> {
     let rule: ConfiguredRule = serde_json::from_str(text).ok()?;
-    Hours::of(&rule.days, &rule.from, &rule.to, &rule.time_zone).ok()
+    Hours::parse(&rule.days, &rule.from, &rule.to, &rule.time_zone).ok()
 }

@@ -4,8 +4,8 @@
 //! active schedules to its targets and priorities. A schedule in the configuration is added to the ledger if the ledger
 //! has no schedule of that name.
 
-use crate::error::{AdminError, may_have};
-use crate::limits::time_rule_views::{HeldLimits, TimeRuleEdit, TimeRuleView, hours, view};
+use crate::error::{AdminError, require_release};
+use crate::limits::time_rule_views::{ManualLimits, TimeRuleEdit, TimeRuleView, parse_hours, view};
 use base::clock;
 use engine::App;
 use gateway_config::Config;
@@ -14,32 +14,32 @@ use ledger::entry::{Op, Outcome};
 use ledger::model::{NodeId, Scope, ScopeKind, TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
 use ledger::state::{TIME_RULES_MAX, TimeRules as RulesOfLedger};
 use raft::group::Role;
-use raft::{Leader, Replica, Unproposed};
+use raft::{Leader, ProposeError, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use store::identity::{Identity, KeyRef, OwnerRef};
-use store::time_rules::{Places, Subject, check_name, read};
+use store::time_rules::{RuleSubjects, Subject, check_name, read};
 
 /// The interval at which the wall clock is checked while there are schedules, because the clock may be adjusted.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay before a failed proposal is retried.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The maximum number of attempts at a change when the schedules are being changed concurrently.
-const CHANGES_MAX: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
 /// The maximum time that a change waits until the schedule's state is known. This is one decision by the leader, under 400 ms at the largest
 /// supported distance (150 ms).
-const SHOWN_WITHIN: Duration = Duration::from_secs(1);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's handle to the schedules. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct TimeRules(Arc<Shared>);
+pub(crate) struct TimeRules(Arc<TimeRulesInner>);
 
-struct Shared {
+struct TimeRulesInner {
     app: Arc<App>,
     leader: Leader,
     node: NodeId,
@@ -59,39 +59,39 @@ impl TimeRules {
     /// Starts the job that follows the clock and the ledger until the node shuts down.
     pub(crate) fn start(app: Arc<App>, leader: Leader, identity: Identity, config: &Config) -> Self {
         let zone = config.quotas.time_zone.clone();
-        let whole = |rule: &gateway_config::TimeRule| in_zone(rule.clone(), &zone);
+        let whole = |rule: &gateway_config::TimeRule| with_default_zone(rule.clone(), &zone);
         let in_file = config.time_rules.iter().map(|(name, rule)| (name.clone(), whole(rule))).collect();
         let node = NodeId(leader.group().identity().node_id);
-        let rules = Self(Arc::new(Shared { app, leader, node, identity, zone, in_file }));
+        let rules = Self(Arc::new(TimeRulesInner { app, leader, node, identity, zone, in_file }));
         let job = jobs::Job::new("scheduled-limits");
-        rules.0.app.jobs().supervise(job, rules.clone(), |rules, reporter| Box::pin(rules.follow(reporter)));
+        rules.0.app.jobs().supervise(job, rules.clone(), |rules, reporter| Box::pin(rules.run(reporter)));
         rules
     }
 
-    fn with<T>(&self, read: impl FnOnce(&RulesOfLedger) -> T) -> T {
+    fn with_rules<T>(&self, read: impl FnOnce(&RulesOfLedger) -> T) -> T {
         self.0.leader.with_state(|state| read(state.time_rules()))
     }
 
-    async fn follow(&self, reporter: &jobs::Reporter) {
+    async fn run(&self, reporter: &jobs::Reporter) {
         let mut changes = self.0.leader.group().with_machine(Replica::changes);
         let mut missing: Vec<String> = self.0.in_file.keys().cloned().collect();
         // A changed model has its configured weights until the scheduled weights are applied again.
-        let mut models = self.0.app.pools.changes();
+        let mut models = self.0.app.pools.subscribe();
         let mut hours = Vec::new();
         let mut known = None;
         let mut logged = BTreeSet::new();
         loop {
             let version = (changes.borrow_and_update().time_rules, *models.borrow_and_update());
             if known != Some(version) {
-                hours = self.take_over();
+                hours = self.apply_scheduled();
                 known = Some(version);
             }
-            let mut wait = self.show(&hours).await;
+            let mut wait = self.report_active(&hours).await;
             if missing.is_empty() {
                 reporter.success();
             } else {
                 self.seed(&mut missing, &mut logged).await;
-                wait = if missing.is_empty() { Duration::ZERO } else { wait.min(LOOK_EVERY) };
+                wait = if missing.is_empty() { Duration::ZERO } else { wait.min(POLL_INTERVAL) };
             }
             // A closed channel means that Raft has stopped, and the node is shutting down.
             let ends = async {
@@ -107,8 +107,8 @@ impl TimeRules {
     }
 
     /// Applies the ledger's scheduled values to targets and priorities. Returns the hours of all schedules, by name.
-    fn take_over(&self) -> Vec<(Arc<str>, Hours)> {
-        self.with(|rules| {
+    fn apply_scheduled(&self) -> Vec<(Arc<str>, Hours)> {
+        self.with_rules(|rules| {
             for pool in self.0.app.pools.all() {
                 pool.set_weights(|target| {
                     let of = TimedSubject::Pool(format!("{}@{target}", pool.label).into());
@@ -119,21 +119,21 @@ impl TimeRules {
                 });
             }
             self.0.app.timed_priorities.set(rules);
-            let hours = rules.rules().iter().filter_map(|rule| Some((rule.name.clone(), hours(&rule.text)?)));
+            let hours = rules.rules().iter().filter_map(|rule| Some((rule.name.clone(), parse_hours(&rule.text)?)));
             hours.collect()
         })
     }
 
     /// Reports the schedules that are active according to the wall clock, unless the ledger already has that report.
     /// Returns the time until the next check.
-    async fn show(&self, hours: &[(Arc<str>, Hours)]) -> Duration {
+    async fn report_active(&self, hours: &[(Arc<str>, Hours)]) -> Duration {
         if hours.is_empty() {
             return Duration::MAX;
         }
         let wall_us = clock::wall_us();
-        let shown = hours.iter().filter(|(_, hours)| hours.are_at(wall_us)).map(|(name, _)| name);
+        let shown = hours.iter().filter(|(_, hours)| hours.contains(wall_us)).map(|(name, _)| name);
         let rules: Vec<Arc<str>> = shown.cloned().collect();
-        if !self.with(|known| known.shown_by(self.0.node).iter().eq(&rules)) {
+        if !self.with_rules(|known| known.reported_by(self.0.node).iter().eq(&rules)) {
             let members = self.0.leader.group().members().into_iter();
             let voters = members.filter(|member| member.role == Role::Voter).map(|member| NodeId(member.id));
             let voters: Vec<NodeId> = voters.collect();
@@ -141,26 +141,26 @@ impl TimeRules {
                 let change = TimeRuleChange::Show { node: self.0.node, voters, rules };
                 let op = Op::TimeRules { change, by: "".into() };
                 if self.0.leader.propose(vec![op]).await.is_err() {
-                    return AGAIN;
+                    return RETRY_DELAY;
                 }
             }
         }
-        let edges = hours.iter().filter_map(|(_, hours)| hours.next_edge(wall_us));
+        let edges = hours.iter().filter_map(|(_, hours)| hours.next_boundary(wall_us));
         let next = edges.map(|(at, _)| at).min().unwrap_or(u64::MAX);
-        Duration::from_micros(next.saturating_sub(clock::wall_us())).min(LOOK_EVERY)
+        Duration::from_micros(next.saturating_sub(clock::wall_us())).min(POLL_INTERVAL)
     }
 
     /// Adds the configured schedules to the ledger. Schedules that cannot be added yet remain in `missing`.
     async fn seed(&self, missing: &mut Vec<String>, logged: &mut BTreeSet<String>) {
-        if !self.0.leader.with_state(|state| state.has_release(2)) || !self.0.leader.catches_up().await {
+        if !self.0.leader.with_state(|state| state.has_release(2)) || !self.0.leader.catch_up().await {
             return;
         }
         let mut left = Vec::new();
         for name in missing.drain(..) {
             let Some(rule) = self.0.in_file.get(&name) else { continue };
-            let (version, known) = self.with(|rules| (rules.version(), text_of(rules, &name)));
+            let (version, known) = self.with_rules(|rules| (rules.version(), rule_text(rules, &name)));
             if let Some(known) = known {
-                if *known != *text(rule) {
+                if *known != *serialize_rule(rule) {
                     tracing::warn!(
                         rule = name,
                         "the cluster's schedule with this name differs from the configuration file; see `gateway \
@@ -194,19 +194,19 @@ impl TimeRules {
         version: u64,
         by: &str,
     ) -> Result<bool, AdminError> {
-        let (rule, limits) = self.for_ledger(name, rule).await?;
+        let (rule, limits) = self.to_ledger_rule(name, rule).await?;
         self.propose(TimeRuleChange::Set { rule, over: version, limits }, by).await
     }
 
     /// Returns the schedule that an edit would produce, without applying the edit.
-    pub(crate) async fn edited(&self, name: &str, edit: TimeRuleEdit) -> Result<TimeRule, AdminError> {
-        let now = self.with(|rules| text_of(rules, name)).and_then(|text| serde_json::from_str(&text).ok());
-        let rule = in_zone(edit.over(now.unwrap_or_default()), &self.0.zone);
-        Ok(self.for_ledger(name, &rule).await?.0)
+    pub(crate) async fn preview_edit(&self, name: &str, edit: TimeRuleEdit) -> Result<TimeRule, AdminError> {
+        let now = self.with_rules(|rules| rule_text(rules, name)).and_then(|text| serde_json::from_str(&text).ok());
+        let rule = with_default_zone(edit.apply_to(now.unwrap_or_default()), &self.0.zone);
+        Ok(self.to_ledger_rule(name, &rule).await?.0)
     }
 
     /// Converts a schedule to the ledger's form. Also returns the limits of the tenants that the schedule refers to.
-    async fn for_ledger(
+    async fn to_ledger_rule(
         &self,
         name: &str,
         rule: &gateway_config::TimeRule,
@@ -216,7 +216,8 @@ impl TimeRules {
             Some((field, problem)) => AdminError::Invalid { field, problem },
             None => AdminError::Internal,
         };
-        let settings = read(rule, &self.0.zone, &Places::of(&self.0.app.pools.configured().served)).map_err(wrong)?;
+        let settings = read(rule, &self.0.zone, &RuleSubjects::from_config(&self.0.app.pools.served_config().served))
+            .map_err(wrong)?;
         let mut sets = Vec::new();
         let mut limits = Vec::new();
         for (at, (of, values)) in (1..).zip(settings) {
@@ -233,13 +234,13 @@ impl TimeRules {
                         }
                         other => other,
                     })?;
-                    limits.extend(self.0.identity.limits_of(scope).await?);
+                    limits.extend(self.0.identity.tenant_limits(scope).await?);
                     TimedSubject::Tenant(scope)
                 }
             };
             sets.extend(values.into_iter().map(|value| (of.clone(), value)));
         }
-        Ok((TimeRule { name: name.into(), text: text(rule).into(), sets }, limits))
+        Ok((TimeRule { name: name.into(), text: serialize_rule(rule).into(), sets }, limits))
     }
 
     async fn scope(&self, kind: ScopeKind, named: &str) -> Result<Scope, AdminError> {
@@ -255,50 +256,52 @@ impl TimeRules {
     async fn propose(&self, change: TimeRuleChange, by: &str) -> Result<bool, AdminError> {
         match self.0.leader.propose(vec![Op::TimeRules { change, by: by.into() }]).await {
             Ok(outcomes) => Ok(outcomes == [Outcome::Done]),
-            Err(Unproposed::Indeterminate) => {
+            Err(ProposeError::Indeterminate) => {
                 Err(AdminError::Indeterminate("Run `gateway schedule list` before you try again.".to_owned()))
             }
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
         }
     }
 
-    async fn catches_up(&self) -> Result<(), AdminError> {
-        let caught_up = self.0.leader.catches_up().await;
+    async fn catch_up(&self) -> Result<(), AdminError> {
+        let caught_up = self.0.leader.catch_up().await;
         caught_up.then_some(()).ok_or_else(|| AdminError::Unavailable("a majority of the group".to_owned()))
     }
 
     /// Returns all schedules, ordered by name. If several schedules set the same value, the last one wins.
     pub(crate) fn list(&self) -> Vec<TimeRuleView> {
         let wall_us = clock::wall_us();
-        let in_file = |name: &str| self.0.in_file.get(name).map(text);
-        self.with(|rules| rules.rules().iter().map(|rule| view(rules, rule, in_file(&rule.name), wall_us)).collect())
+        let in_file = |name: &str| self.0.in_file.get(name).map(serialize_rule);
+        self.with_rules(|rules| {
+            rules.rules().iter().map(|rule| view(rules, rule, in_file(&rule.name), wall_us)).collect()
+        })
     }
 
     /// Removes a schedule and returns it.
     pub(crate) async fn remove(&self, name: &str, by: &str) -> Result<TimeRuleView, AdminError> {
-        self.catches_up().await?;
-        let removed = self.shown(name)?;
+        self.catch_up().await?;
+        let removed = self.rule_view(name)?;
         self.propose(TimeRuleChange::Remove(name.into()), by).await?;
         Ok(removed)
     }
 
     /// Creates or updates a schedule. Omitted fields keep their values.
     pub(crate) async fn set(&self, name: &str, edit: TimeRuleEdit, by: &str) -> Result<TimeRuleView, AdminError> {
-        for _ in 0..CHANGES_MAX {
-            self.catches_up().await?;
-            self.0.leader.with_state(|state| may_have("schedules", 2, state))?;
+        for _ in 0..ATTEMPTS_MAX {
+            self.catch_up().await?;
+            self.0.leader.with_state(|state| require_release("schedules", 2, state))?;
             let (version, count, known) =
-                self.with(|rules| (rules.version(), rules.rules().len(), text_of(rules, name)));
+                self.with_rules(|rules| (rules.version(), rules.rules().len(), rule_text(rules, name)));
             if known.is_none() && count >= TIME_RULES_MAX {
                 let problem =
                     format!("The cluster already has the maximum of {TIME_RULES_MAX} schedules. Delete one first.");
                 return Err(AdminError::Conflict { field: "rule".to_owned(), problem });
             }
             let now = known.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-            let rule = in_zone(edit.clone().over(now), &self.0.zone);
+            let rule = with_default_zone(edit.clone().apply_to(now), &self.0.zone);
             if self.put(name, &rule, version, by).await? {
-                self.settled().await;
-                return self.shown(name);
+                self.wait_for_sync().await;
+                return self.rule_view(name);
             }
         }
         Err(AdminError::Stale("The schedules are being changed by another request. Try again.".to_owned()))
@@ -306,50 +309,50 @@ impl TimeRules {
 
     /// Waits until the ledger's active schedules match this node's clock. The wait is short, because other nodes'
     /// clocks may disagree.
-    async fn settled(&self) {
-        let hours = self.take_over();
+    async fn wait_for_sync(&self) {
+        let hours = self.apply_scheduled();
         let is_so = || {
             let wall_us = clock::wall_us();
-            let shown = hours.iter().filter(|(_, hours)| hours.are_at(wall_us)).map(|(name, _)| name);
-            self.with(|rules| rules.in_force().iter().eq(shown))
+            let shown = hours.iter().filter(|(_, hours)| hours.contains(wall_us)).map(|(name, _)| name);
+            self.with_rules(|rules| rules.active().iter().eq(shown))
         };
         let wait = async {
             while !is_so() {
-                tokio::time::sleep(AGAIN / 10).await;
+                tokio::time::sleep(RETRY_DELAY / 10).await;
             }
         };
-        let _ = tokio::time::timeout(SHOWN_WITHIN, wait).await;
+        let _ = tokio::time::timeout(SYNC_TIMEOUT, wait).await;
     }
 
-    fn shown(&self, name: &str) -> Result<TimeRuleView, AdminError> {
+    fn rule_view(&self, name: &str) -> Result<TimeRuleView, AdminError> {
         let found = self.list().into_iter().find(|rule| rule.name == name);
         found.ok_or_else(|| AdminError::not_found("schedule", name))
     }
 
     /// Stops schedules from overwriting limits that were set manually.
-    pub(crate) async fn hold(&self, held: HeldLimits, by: &str) -> Result<(), AdminError> {
-        let HeldLimits { scope, kinds, keep } = held;
+    pub(crate) async fn pin_limits(&self, held: ManualLimits, by: &str) -> Result<(), AdminError> {
+        let ManualLimits { scope, kinds, keep } = held;
         let of = TimedSubject::Tenant(scope);
-        let is_named = self.with(|rules| rules.limits_of(scope).is_some());
+        let is_named = self.with_rules(|rules| rules.effective_limits(scope).is_some());
         if !is_named || kinds.is_empty() {
             return Ok(());
         }
-        let limits: Option<TenantLimits> = self.0.identity.limits_of(scope).await?;
+        let limits: Option<TenantLimits> = self.0.identity.tenant_limits(scope).await?;
         self.propose(TimeRuleChange::Hold { of, kinds, keep, limits }, by).await.map(drop)
     }
 }
 
 /// Returns the schedule with its time zone set to `zone`, unless it already has a time zone.
-fn in_zone(rule: gateway_config::TimeRule, zone: &str) -> gateway_config::TimeRule {
+fn with_default_zone(rule: gateway_config::TimeRule, zone: &str) -> gateway_config::TimeRule {
     let time_zone = if rule.time_zone.is_empty() { zone.to_owned() } else { rule.time_zone };
     gateway_config::TimeRule { time_zone, ..rule }
 }
 
 /// Serializes a schedule in the form that the ledger stores.
-fn text(rule: &gateway_config::TimeRule) -> String {
+fn serialize_rule(rule: &gateway_config::TimeRule) -> String {
     serde_json::to_string(rule).unwrap_or_default()
 }
 
-fn text_of(rules: &RulesOfLedger, name: &str) -> Option<Arc<str>> {
+fn rule_text(rules: &RulesOfLedger, name: &str) -> Option<Arc<str>> {
     rules.rules().iter().find(|rule| &*rule.name == name).map(|rule| rule.text.clone())
 }

@@ -3,14 +3,14 @@
 use super::vendors;
 use gateway_config::{Issuer, KUBERNETES};
 use serde_json::Value;
-use store::identity::{ModelPatterns, Role, Vouched};
+use store::identity::{FederatedIdentity, ModelPatterns, Role};
 
 /// The Kubernetes claim that contains a pod's namespace. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
 const NAMESPACE: &str = "kubernetes.io.namespace";
 
 /// Returns the user or program that verified claims identify, or the reason why they are rejected.
-pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Result<Vouched, &'static str> {
-    let text = |path: &str| texts(claims, path).into_iter().next();
+pub(super) fn to_identity(issuer: &str, config: &Issuer, claims: &Value) -> Result<FederatedIdentity, &'static str> {
+    let text = |path: &str| claim_strings(claims, path).into_iter().next();
     let sub = claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token has no `sub` claim")?;
     check_required(config, claims)?;
     if vendors::has_groups_overage(config, claims) {
@@ -28,14 +28,14 @@ pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Result<V
     let name = text(&config.name).or_else(|| email.clone()).unwrap_or_else(|| sub.to_owned());
     let is_kubernetes = config.issuer == KUBERNETES || claims.get("kubernetes.io").is_some();
     let team_claim = if is_kubernetes && config.team.is_empty() { NAMESPACE } else { &config.team };
-    let takes_unmapped = vendors::takes_unmapped_teams(config, claims)?;
-    let teams = texts(claims, team_claim).into_iter();
-    let teams = teams.filter_map(|team| mapped(&config.teams, &team).cloned().or(takes_unmapped.then_some(team)));
-    let groups = texts(claims, &config.role);
-    let roles = groups.iter().filter_map(|name| Role::parse(mapped(&config.roles, name)?));
+    let takes_unmapped = vendors::allows_unmapped_teams(config, claims)?;
+    let teams = claim_strings(claims, team_claim).into_iter();
+    let teams = teams.filter_map(|team| map_group(&config.teams, &team).cloned().or(takes_unmapped.then_some(team)));
+    let groups = claim_strings(claims, &config.role);
+    let roles = groups.iter().filter_map(|name| Role::parse(map_group(&config.roles, name)?));
     let iss =
         if vendors::is_google(config) { &config.issuer } else { claims["iss"].as_str().unwrap_or(&config.issuer) };
-    Ok(Vouched {
+    Ok(FederatedIdentity {
         issuer: issuer.to_owned(),
         id: format!("{iss} {subject}"),
         former_id: (subject != sub).then(|| format!("{iss} {sub}")),
@@ -52,7 +52,7 @@ pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Result<V
         team_profile: config.team_profile.clone(),
         teams: teams.collect(),
         new_teams: config.new_teams,
-        role: (!config.role.is_empty()).then(|| strongest(roles).as_str()),
+        role: (!config.role.is_empty()).then(|| highest_role(roles).as_str()),
         priority: text(&config.priority).and_then(|level| level.parse().ok()).filter(|level| *level <= 9),
     })
 }
@@ -66,7 +66,7 @@ pub(super) fn has_domain(config: &Issuer, email: &str) -> bool {
 fn check_required(config: &Issuer, claims: &Value) -> Result<(), &'static str> {
     for (claim, allowed) in &config.required_claims {
         let allowed = ModelPatterns::new(allowed.patterns());
-        if !texts(claims, claim).iter().any(|value| allowed.allows(value)) {
+        if !claim_strings(claims, claim).iter().any(|value| allowed.allows(value)) {
             return Err("the token's claims do not match the issuer's `required_claims`");
         }
     }
@@ -87,12 +87,12 @@ fn email_verification(config: &Issuer, claims: &Value, email: &str) -> Option<bo
 }
 
 /// Looks up a group in a mapping. Keycloak sends the group `core` as the path `/core`.
-fn mapped<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &str) -> Option<&'a String> {
+fn map_group<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &str) -> Option<&'a String> {
     names.get(group).or_else(|| names.get(group.strip_prefix('/')?))
 }
 
 /// Returns the most privileged of the roles.
-fn strongest(roles: impl Iterator<Item = Role>) -> Role {
+fn highest_role(roles: impl Iterator<Item = Role>) -> Role {
     const ORDER: [Role; 6] =
         [Role::GatewayUser, Role::Finance, Role::Auditor, Role::TeamLead, Role::GatewayAdmin, Role::RootAdmin];
     let place = |role: &Role| ORDER.iter().position(|other| other == role);
@@ -101,14 +101,14 @@ fn strongest(roles: impl Iterator<Item = Role>) -> Role {
 
 /// Returns the values at `path` in the claims as strings. Dots separate nested objects, whose keys can also contain
 /// dots.
-fn texts(claims: &Value, path: &str) -> Vec<String> {
-    fn at<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
+fn claim_strings(claims: &Value, path: &str) -> Vec<String> {
+    fn lookup_path<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
         let table = value.as_object()?;
         if let Some(found) = table.get(path) {
             return Some(found);
         }
         let mut cuts = path.match_indices('.');
-        cuts.find_map(|(cut, _)| at(table.get(&path[..cut])?, &path[cut + 1..]))
+        cuts.find_map(|(cut, _)| lookup_path(table.get(&path[..cut])?, &path[cut + 1..]))
     }
     let written = |value: &Value| match value {
         Value::String(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
@@ -116,7 +116,7 @@ fn texts(claims: &Value, path: &str) -> Vec<String> {
         Value::Bool(flag) => Some(flag.to_string()),
         _ => None,
     };
-    match at(claims, path) {
+    match lookup_path(claims, path) {
         Some(Value::Array(all)) => all.iter().filter_map(written).collect(),
         Some(one) => written(one).into_iter().collect(),
         None => Vec::new(),
@@ -144,7 +144,7 @@ mod tests {
             "iss": "https://login", "sub": "17", "email": "Ann@Example.com", "name": " Ann Lee ",
             "realm": { "groups": ["ml-engineers", "llm-admins", "ops"] },
         });
-        let ann = vouched("company", &config, &claims).unwrap();
+        let ann = to_identity("company", &config, &claims).unwrap();
         assert_eq!((ann.id.as_str(), ann.name.as_str()), ("https://login 17", "Ann Lee"));
         assert_eq!((ann.email.as_deref(), ann.may_be_new), (Some("ann@example.com"), true));
         assert_eq!(
@@ -152,9 +152,9 @@ mod tests {
             (vec!["research".into(), "llm-admins".into(), "ops".into()], Some("gateway_admin"))
         );
         let unseen = json!({ "sub": "17", "email": "ann@example.com", "email_verified": false });
-        let unseen = vouched("company", &config, &unseen).unwrap();
+        let unseen = to_identity("company", &config, &unseen).unwrap();
         assert_eq!((unseen.email, unseen.may_be_new, unseen.role), (None, false, Some("gateway_user")));
-        assert_eq!(vouched("company", &config, &json!({ "email": "a@b.c" })), Err("the token has no `sub` claim"));
+        assert_eq!(to_identity("company", &config, &json!({ "email": "a@b.c" })), Err("the token has no `sub` claim"));
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
         let verified = |config: &Issuer, mut claims: Value| {
             claims["sub"] = "17".into();
             claims["email"] = "ann@example.com".into();
-            let ann = vouched("company", config, &claims).unwrap();
+            let ann = to_identity("company", config, &claims).unwrap();
             ann.email.map(|_| ann.is_email_verified)
         };
         let plain = Issuer::default();
@@ -194,11 +194,11 @@ mod tests {
         let claims =
             json!({ "sub": "repo:other/app:environment:ci", "repository_owner": "other", "environment": "ci" });
         let by_environment = Issuer { team: "environment".into(), ..github.clone() };
-        assert!(vouched("github", &by_environment, &claims).unwrap_err().contains("required_claims"));
+        assert!(to_identity("github", &by_environment, &claims).unwrap_err().contains("required_claims"));
         let by_owner = Issuer { team: "repository_owner".into(), ..github };
-        assert!(vouched("github", &by_owner, &claims).unwrap_err().contains("required_claims"));
+        assert!(to_identity("github", &by_owner, &claims).unwrap_err().contains("required_claims"));
         let mapped = Issuer { teams: [("ours".to_owned(), "ci".to_owned())].into(), ..by_owner };
-        assert!(vouched("github", &mapped, &claims).unwrap().teams.is_empty());
+        assert!(to_identity("github", &mapped, &claims).unwrap().teams.is_empty());
     }
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
             "iss": "https://kubernetes.default.svc.cluster.local", "sub": "system:serviceaccount:shop:checkout",
             "kubernetes.io": { "namespace": "shop", "serviceaccount": { "name": "checkout" } },
         });
-        let pod = vouched("cluster", &config, &claims).unwrap();
+        let pod = to_identity("cluster", &config, &claims).unwrap();
         assert_eq!((pod.name.as_str(), pod.email, pod.teams), ("shop:checkout", None, vec!["shop".to_owned()]));
     }
 }

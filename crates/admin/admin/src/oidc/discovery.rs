@@ -3,7 +3,7 @@
 //!
 //! Source: OpenID Connect Discovery 1.0; RFC 7517 (key sets).
 
-use super::token::Head;
+use super::token::TokenMetadata;
 use base::clock::boot_us;
 use futures_util::StreamExt;
 use gateway_config::KUBERNETES;
@@ -17,37 +17,37 @@ use std::time::Duration;
 use store::identity::LookupError;
 
 /// The timeout for a request to an issuer. `BYTES_MAX` limits the size of the response.
-const WITHIN: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 1 << 20;
 
 /// The minimum interval between fetches that are triggered by an unknown key or follow a failure.
-const AGAIN_US: u64 = 5_000_000;
+const REFETCH_INTERVAL_US: u64 = 5_000_000;
 /// The age after which a token triggers a background refresh. A withdrawn key stays trusted until a refresh succeeds.
-const FRESH_US: u64 = 600_000_000;
+const CACHE_TTL_US: u64 = 600_000_000;
 
 /// The address of the Kubernetes API from inside a pod. Source: kubernetes.io, "Accessing the Kubernetes API from a
 /// Pod", 2026-12.
-const CLUSTER: &str = "https://kubernetes.default.svc";
-const CLUSTER_CA: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
-const CLUSTER_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+const KUBERNETES_URL: &str = "https://kubernetes.default.svc";
+const KUBERNETES_CA_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
+const KUBERNETES_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// The cached documents of one issuer. Clones share the same cache.
 #[derive(Clone)]
-pub(super) struct Documents(Arc<Shared>);
+pub(super) struct DiscoveryCache(Arc<DiscoveryInner>);
 
-struct Shared {
+struct DiscoveryInner {
     http: Client,
     address: String,
     /// The expected `iss` claim, or `None` if the discovery document specifies it.
     issuer: Option<String>,
     token_file: String,
-    known: Mutex<Known>,
+    known: Mutex<CachedDocuments>,
     /// The lock that lets one task fetch the documents while the others wait for the result.
     asking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone, Default)]
-struct Known {
+struct CachedDocuments {
     discovery: Arc<Value>,
     keys: Arc<Vec<Value>>,
     /// The time of the last fetch attempt. `answered_us` is the time of the last successful fetch.
@@ -55,39 +55,40 @@ struct Known {
     answered_us: Option<u64>,
 }
 
-impl Known {
-    fn has_key(&self, token: &Head) -> bool {
+impl CachedDocuments {
+    fn has_key(&self, token: &TokenMetadata) -> bool {
         match &token.key {
             Some(name) => self.keys.iter().any(|key| key["kid"] == **name),
             None => !self.keys.is_empty(),
         }
     }
 
-    fn may_ask(&self) -> bool {
-        self.asked_us.is_none_or(|at| boot_us() >= at + AGAIN_US)
+    fn can_fetch(&self) -> bool {
+        self.asked_us.is_none_or(|at| boot_us() >= at + REFETCH_INTERVAL_US)
     }
 }
 
-impl Documents {
-    pub(super) fn of(config: &gateway_config::Issuer) -> Result<Self, String> {
+impl DiscoveryCache {
+    pub(super) fn from_config(config: &gateway_config::Issuer) -> Result<Self, String> {
         let is_cluster = config.issuer == KUBERNETES;
         let or = |given: &str, of_cluster: &str| match (given, is_cluster) {
             ("", true) => of_cluster.to_owned(),
             (given, _) => given.to_owned(),
         };
-        let ca_file = or(&config.ca_file, CLUSTER_CA);
+        let ca_file = or(&config.ca_file, KUBERNETES_CA_PATH);
         let authorities = match ca_file.as_str() {
             "" => Vec::new(),
             path => CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect)
                 .map_err(|error| format!("cannot read {path}: {error}"))?,
         };
-        let http = Client::builder().tls_backend_preconfigured(net::tls::config_with(&authorities)?).timeout(WITHIN);
-        Ok(Self(Arc::new(Shared {
+        let http =
+            Client::builder().tls_backend_preconfigured(net::tls::config_with(&authorities)?).timeout(FETCH_TIMEOUT);
+        Ok(Self(Arc::new(DiscoveryInner {
             http: http.build().map_err(|error| error.to_string())?,
-            address: if is_cluster { CLUSTER.to_owned() } else { config.issuer.clone() },
+            address: if is_cluster { KUBERNETES_URL.to_owned() } else { config.issuer.clone() },
             issuer: (!is_cluster).then(|| config.issuer.clone()),
-            token_file: or(&config.token_file, CLUSTER_TOKEN),
+            token_file: or(&config.token_file, KUBERNETES_TOKEN_PATH),
             known: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
         })))
@@ -98,21 +99,21 @@ impl Documents {
         &self.0.http
     }
 
-    fn known(&self) -> Known {
+    fn snapshot(&self) -> CachedDocuments {
         self.0.known.lock().clone()
     }
 
     /// Returns the keys that might have signed a token. Returns `Err(None)` if the token is from another issuer.
-    pub(super) async fn keys_of(&self, token: &Head) -> Result<Arc<Vec<Value>>, Option<LookupError>> {
+    pub(super) async fn signing_keys(&self, token: &TokenMetadata) -> Result<Arc<Vec<Value>>, Option<LookupError>> {
         if self.0.issuer.as_ref().is_some_and(|issuer| *issuer != token.issuer) {
             return Err(None);
         }
-        let mut known = self.known();
+        let mut known = self.snapshot();
         if !known.has_key(token) {
-            known = self.ask(|known| !known.has_key(token)).await;
-        } else if known.answered_us.is_none_or(|at| boot_us() >= at + FRESH_US) && known.may_ask() {
+            known = self.refresh_if(|known| !known.has_key(token)).await;
+        } else if known.answered_us.is_none_or(|at| boot_us() >= at + CACHE_TTL_US) && known.can_fetch() {
             let documents = self.clone();
-            tokio::spawn(async move { documents.ask(Known::may_ask).await });
+            tokio::spawn(async move { documents.refresh_if(CachedDocuments::can_fetch).await });
         }
         if known.answered_us.is_none() {
             return Err(Some(LookupError::StoresDown));
@@ -126,22 +127,22 @@ impl Documents {
 
     /// Returns the discovery document, which contains the authorization and token endpoints.
     pub(super) async fn discovery(&self) -> Result<Arc<Value>, String> {
-        let mut known = self.known();
+        let mut known = self.snapshot();
         if known.answered_us.is_none() {
             // The fetch continues if the caller stops waiting, so that a slow issuer's document is cached for the next
             // visit.
             let documents = self.clone();
-            let asked = tokio::spawn(async move { documents.ask(|known| known.answered_us.is_none()).await });
+            let asked = tokio::spawn(async move { documents.refresh_if(|known| known.answered_us.is_none()).await });
             known = asked.await.unwrap_or(known);
         }
         known.answered_us.map(|_| known.discovery).ok_or_else(|| "the identity provider is not responding".to_owned())
     }
 
     /// Fetches the documents if that is still needed after acquiring the lock, and returns the cached state.
-    async fn ask(&self, is_needed: impl Fn(&Known) -> bool) -> Known {
+    async fn refresh_if(&self, is_needed: impl Fn(&CachedDocuments) -> bool) -> CachedDocuments {
         let _turn = self.0.asking.lock().await;
-        let mut known = self.known();
-        if !is_needed(&known) || !known.may_ask() {
+        let mut known = self.snapshot();
+        if !is_needed(&known) || !known.can_fetch() {
             return known;
         }
         let read = self.0.read().await;
@@ -161,7 +162,7 @@ impl Documents {
     }
 }
 
-impl Shared {
+impl DiscoveryInner {
     async fn read(&self) -> Result<(Value, Vec<Value>), String> {
         let address = format!("{}/.well-known/openid-configuration", self.address.trim_end_matches('/'));
         let discovery = self.get(&address).await?;
@@ -173,7 +174,7 @@ impl Shared {
         }
         let keys = discovery["jwks_uri"].as_str().ok_or("the discovery document has no `jwks_uri`")?;
         // A cluster can advertise an external address, which must not receive this pod's token.
-        let of_cluster = self.issuer.is_none().then(|| format!("{CLUSTER}/openid/v1/jwks"));
+        let of_cluster = self.issuer.is_none().then(|| format!("{KUBERNETES_URL}/openid/v1/jwks"));
         let mut keys = self.get(of_cluster.as_deref().unwrap_or(keys)).await?;
         let keys = keys["keys"].take();
         let keys = keys

@@ -2,23 +2,23 @@
 //!
 //! Source: OpenID Connect Core 1.0, 3.1 (code flow); RFC 7636 (PKCE); RFC 8252 (command-line clients).
 
-use super::{CLOCKS_APART_S, Issuer, Issuers, claims, discovery, token, vendors};
-use base::clock::agreed_us;
+use super::{CLOCK_SKEW_S, Issuer, Issuers, claims, discovery, token, vendors};
+use base::clock::cluster_wall_us;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use std::time::Duration;
-use store::identity::{KeyExpiry, Vouched};
+use store::identity::{FederatedIdentity, KeyExpiry};
 
 const HOUR_US: u64 = 3_600_000_000;
 /// The maximum time that the sign-in page waits for an issuer's discovery document and keys.
 ///
 /// Two new TLS connections take six round trips, 2.4 s at 400 ms. A slower fetch continues in the background.
-const SHOWN_WITHIN: Duration = Duration::from_secs(3);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The parameters for starting a sign-in with one issuer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Begun {
+pub struct LoginProvider {
     /// The issuer's name in the configuration.
     pub name: String,
     /// The URL to which the browser is sent, or `None` while the issuer is not responding.
@@ -33,9 +33,9 @@ pub struct Begun {
 
 /// A user who has signed in.
 #[derive(Clone, Debug)]
-pub struct SignedIn {
+pub struct SignedInUser {
     /// The user's identity.
-    pub vouched: Vouched,
+    pub vouched: FederatedIdentity,
     /// The time at which the sign-in expires.
     pub ends_at: u64,
     /// The time for which the user's keys keep working without another sign-in.
@@ -44,7 +44,7 @@ pub struct SignedIn {
 
 /// The reason why a sign-in failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotSignedIn {
+pub enum SignInError {
     /// The issuer does not exist or is not configured for sign-in.
     #[error("SSO is not configured for issuer \"{0}\"")]
     Unknown(String),
@@ -67,13 +67,13 @@ impl Issuers {
     }
 
     /// Returns the sign-in parameters of every issuer that supports sign-in.
-    pub async fn begun(&self) -> Vec<Begun> {
+    pub async fn login_providers(&self) -> Vec<LoginProvider> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
         let asked = issuers.map(async |issuer| {
             // An unavailable issuer must not block sign-in with another issuer.
-            let discovery = tokio::time::timeout(SHOWN_WITHIN, issuer.documents.discovery()).await;
+            let discovery = tokio::time::timeout(DISCOVERY_TIMEOUT, issuer.documents.discovery()).await;
             let endpoint = discovery.ok().and_then(Result::ok);
-            Begun {
+            LoginProvider {
                 name: issuer.name.clone(),
                 authorization_endpoint: endpoint
                     .and_then(|of| of["authorization_endpoint"].as_str().map(str::to_owned)),
@@ -88,25 +88,25 @@ impl Issuers {
     /// Completes a sign-in by exchanging the authorization code for the user's identity.
     ///
     /// # Errors
-    /// Returns [`NotSignedIn`] if the issuer is unknown or the sign-in fails.
-    pub async fn signed_in(
+    /// Returns [`SignInError`] if the issuer is unknown or the sign-in fails.
+    pub async fn complete_sign_in(
         &self,
         name: &str,
         code: &str,
         verifier: &str,
         redirect_uri: &str,
         nonce: &str,
-    ) -> Result<SignedIn, NotSignedIn> {
+    ) -> Result<SignedInUser, SignInError> {
         let issuer = self.0.iter().find(|issuer| issuer.name == name && !issuer.config.client_id.is_empty());
-        let issuer = issuer.ok_or_else(|| NotSignedIn::Unknown(name.to_owned()))?;
+        let issuer = issuer.ok_or_else(|| SignInError::Unknown(name.to_owned()))?;
         let claims = issuer.claims(code, verifier, redirect_uri, nonce).await;
-        let refused = |why: String| NotSignedIn::Refused { issuer: name.to_owned(), why };
+        let refused = |why: String| SignInError::Refused { issuer: name.to_owned(), why };
         let claims = claims.map_err(refused)?;
-        let vouched = claims::vouched(&issuer.name, &issuer.config, &claims);
+        let vouched = claims::to_identity(&issuer.name, &issuer.config, &claims);
         let vouched = vouched.map_err(|why| refused(why.to_owned()))?;
-        Ok(SignedIn {
-            vouched: self.complete(Vouched { is_interactive: true, ..vouched }),
-            ends_at: agreed_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
+        Ok(SignedInUser {
+            vouched: self.complete(FederatedIdentity { is_interactive: true, ..vouched }),
+            ends_at: cluster_wall_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
             key_expiry: KeyExpiry(issuer.config.away_days),
         })
     }
@@ -134,21 +134,23 @@ impl Issuer {
             form.push(("client_id", client_id));
             form.extend((!secret.is_empty()).then_some(("client_secret", secret.as_str())));
         } else {
-            request = request.basic_auth(encoded(client_id), Some(encoded(&secret)));
+            request = request.basic_auth(percent_encode(client_id), Some(percent_encode(&secret)));
         }
-        let body: Vec<String> = form.into_iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
+        let body: Vec<String> =
+            form.into_iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
         let request = request.header("content-type", "application/x-www-form-urlencoded").body(body.join("&"));
         let answer = discovery::json(request.send().await).await?;
         let id_token = answer["id_token"]
             .as_str()
             .ok_or("the identity provider returned no ID token; check that `scopes` includes `openid`")?;
         let head = token::read(id_token).ok_or("the ID token is malformed")?;
-        let keys = self.documents.keys_of(&head).await.map_err(|_| "the ID token was issued by a different issuer")?;
+        let keys =
+            self.documents.signing_keys(&head).await.map_err(|_| "the ID token was issued by a different issuer")?;
         let mut claims = token::verify(id_token, &head, &keys)?;
-        token::until(&claims, agreed_us() / 1_000_000, CLOCKS_APART_S)?;
+        token::check_expiry(&claims, cluster_wall_us() / 1_000_000, CLOCK_SKEW_S)?;
         // OpenID Connect Core 1.0, 3.1.3.7: `azp` names the client that the token was issued to.
         let is_for_other_party = claims.get("azp").is_some_and(|party| party != client_id);
-        if !token::is_for(&claims, std::slice::from_ref(client_id)) || is_for_other_party {
+        if !token::has_audience(&claims, std::slice::from_ref(client_id)) || is_for_other_party {
             return Err("the ID token was issued for a different client".to_owned());
         }
         if claims["nonce"] != *nonce {
@@ -186,7 +188,7 @@ fn merge_userinfo(claims: &mut Value, userinfo: Value) {
 
 /// Percent-encodes all but the unreserved characters. Google does not decode the client ID in the `Authorization`
 /// header, and its IDs contain `-` and `.`.
-fn encoded(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     const RESERVED: &percent_encoding::AsciiSet =
         &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     percent_encoding::utf8_percent_encode(text, RESERVED).to_string()

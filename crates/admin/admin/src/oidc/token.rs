@@ -12,7 +12,7 @@ use std::collections::HashSet;
 
 /// The unverified metadata of a token.
 #[derive(Clone, Debug)]
-pub(super) struct Head {
+pub(super) struct TokenMetadata {
     /// The issuer that the token claims to be from.
     pub(super) issuer: String,
     /// The ID of the signing key.
@@ -22,7 +22,7 @@ pub(super) struct Head {
 
 /// Reads a token's issuer and key ID without verifying it. Returns `None` for a token that is signed with a shared
 /// secret.
-pub(super) fn read(token: &str) -> Option<Head> {
+pub(super) fn read(token: &str) -> Option<TokenMetadata> {
     let head = decode_header(token).ok()?;
     if matches!(head.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
         return None;
@@ -33,11 +33,11 @@ pub(super) fn read(token: &str) -> Option<Head> {
     let issuer = Some(claims["iss"].as_str()?)
         .filter(|iss| *iss != "accounts.google.com")
         .unwrap_or("https://accounts.google.com");
-    Some(Head { issuer: issuer.to_owned(), key: head.kid, algorithm: head.alg })
+    Some(TokenMetadata { issuer: issuer.to_owned(), key: head.kid, algorithm: head.alg })
 }
 
 /// Verifies that one of `keys` signed the token, and returns its claims.
-pub(super) fn verify(token: &str, head: &Head, keys: &[Value]) -> Result<Value, &'static str> {
+pub(super) fn verify(token: &str, head: &TokenMetadata, keys: &[Value]) -> Result<Value, &'static str> {
     let mut rules = Validation::new(head.algorithm);
     // The times and the audience are checked separately, using the gateway's own clock and specific error messages.
     (rules.validate_exp, rules.validate_nbf, rules.validate_aud) = (false, false, false);
@@ -51,7 +51,7 @@ pub(super) fn verify(token: &str, head: &Head, keys: &[Value]) -> Result<Value, 
 
 /// Returns a token's expiration time in Unix seconds, extended by the allowed clock skew `apart_s`. Fails if the token
 /// has expired or is not valid yet.
-pub(super) fn until(claims: &Value, now_s: u64, apart_s: u64) -> Result<u64, &'static str> {
+pub(super) fn check_expiry(claims: &Value, now_s: u64, apart_s: u64) -> Result<u64, &'static str> {
     let at = |name: &str| claims[name].as_f64().filter(|at| *at >= 0.0).map(|at| at as u64);
     let ends = at("exp").ok_or("the token has no `exp` claim")?.saturating_add(apart_s);
     if ends <= now_s {
@@ -64,7 +64,7 @@ pub(super) fn until(claims: &Value, now_s: u64, apart_s: u64) -> Result<u64, &'s
 }
 
 /// Returns whether the token's `aud` claim contains one of `audiences`.
-pub(super) fn is_for(claims: &Value, audiences: &[String]) -> bool {
+pub(super) fn has_audience(claims: &Value, audiences: &[String]) -> bool {
     let is_named = |named: &Value| audiences.iter().any(|audience| named == audience);
     match &claims["aud"] {
         Value::Array(all) => all.iter().any(is_named),
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn one_minute_of_clock_skew_is_allowed() {
-        let of = |claims: Value| until(&claims, 1_000, 90);
+        let of = |claims: Value| check_expiry(&claims, 1_000, 90);
         assert_eq!(of(json!({ "exp": 1_100 })), Ok(1_190));
         assert_eq!(of(json!({ "exp": 940, "nbf": 1_060 })), Ok(1_030));
         assert!(of(json!({ "exp": 900 })).is_err() && of(json!({ "exp": 2_000, "nbf": 1_100 })).is_err());
@@ -102,7 +102,10 @@ mod tests {
     #[test]
     fn a_token_is_valid_for_its_listed_audiences() {
         let ours = ["gateway".to_owned()];
-        assert!(is_for(&json!({ "aud": "gateway" }), &ours) && is_for(&json!({ "aud": ["a", "gateway"] }), &ours));
-        assert!(!is_for(&json!({ "aud": "other" }), &ours) && !is_for(&json!({}), &ours));
+        assert!(
+            has_audience(&json!({ "aud": "gateway" }), &ours)
+                && has_audience(&json!({ "aud": ["a", "gateway"] }), &ours)
+        );
+        assert!(!has_audience(&json!({ "aud": "other" }), &ours) && !has_audience(&json!({}), &ours));
     }
 }

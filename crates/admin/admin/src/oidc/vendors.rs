@@ -1,6 +1,6 @@
 //! Rules for identity providers whose tokens need more than OpenID Connect specifies.
 
-use super::discovery::{self, Documents};
+use super::discovery::{self, DiscoveryCache};
 use gateway_config::Issuer;
 use reqwest::Url;
 use serde_json::Value;
@@ -42,7 +42,7 @@ pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
 ///
 /// All repositories on github.com share one issuer, and each workflow chooses its audience, so the configuration must
 /// name the organization.
-pub(super) fn takes_unmapped_teams(config: &Issuer, claims: &Value) -> Result<bool, &'static str> {
+pub(super) fn allows_unmapped_teams(config: &Issuer, claims: &Value) -> Result<bool, &'static str> {
     let is_owner_claim = |claim: &str| GITHUB_OWNER_CLAIMS.contains(&claim);
     if claims["repository_owner"].is_null() || config.required_claims.keys().any(|claim| is_owner_claim(claim)) {
         return Ok(true);
@@ -71,7 +71,7 @@ pub(super) fn has_groups_overage(config: &Issuer, claims: &Value) -> bool {
 /// The access token goes only to the host of the `userinfo` endpoint, which is Graph, and never to the address in the
 /// token's `_claim_sources`. Source: learn.microsoft.com, "directoryObject: getMemberObjects".
 pub(super) async fn fetch_entra_groups(
-    documents: &Documents,
+    documents: &DiscoveryCache,
     userinfo_endpoint: &str,
     access_token: &str,
 ) -> Result<Value, String> {

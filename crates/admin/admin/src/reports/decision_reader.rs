@@ -4,30 +4,31 @@
 use crate::error::AdminError;
 use std::collections::VecDeque;
 use std::ops::Range;
-use store::identity::{Identity, Size};
+use store::identity::{Identity, ReportSize};
 use store::usage::decisions::{self, SLOT_US, Slot, SlotSize};
 
 /// The maximum number of entries per batch, unless a single slot has more.
-const PORTION: u64 = 30_000;
+const BATCH_ENTRIES_MAX: u64 = 30_000;
 
 /// A cursor over the slots in a time range that contain decisions.
 #[derive(Clone)]
-pub(crate) struct RecordedTime {
+pub(crate) struct DecisionReader {
     identity: Identity,
     sizes: VecDeque<SlotSize>,
 }
 
-impl RecordedTime {
+impl DecisionReader {
     /// Finds the slots of requests that arrived in a wall-clock time range. The range is widened to whole ten-second
     /// slots.
-    pub(crate) async fn of(identity: &Identity, time: Range<u64>) -> Result<Self, AdminError> {
+    pub(crate) async fn open(identity: &Identity, time: Range<u64>) -> Result<Self, AdminError> {
         let numbers = time.start / SLOT_US..time.end.div_ceil(SLOT_US);
-        let sizes = identity.report(Size::Page, async |database| Ok(decisions::slot_sizes(&database, numbers).await?));
+        let sizes =
+            identity.report(ReportSize::Page, async |database| Ok(decisions::slot_sizes(&database, numbers).await?));
         Ok(Self { identity: identity.clone(), sizes: sizes.await?.into() })
     }
 
     /// Returns the start time of the first unread slot.
-    pub(crate) fn begins_us(&self) -> Option<u64> {
+    pub(crate) fn start_us(&self) -> Option<u64> {
         self.sizes.front().map(|first| first.number * SLOT_US)
     }
 
@@ -38,7 +39,7 @@ impl RecordedTime {
 
     /// Drops the slots farthest from `wall_us` until at most `most` entries or a single slot remain. Returns whether
     /// any slot was dropped.
-    pub(crate) fn keep_near(&mut self, wall_us: u64, most: u64) -> bool {
+    pub(crate) fn retain_nearest(&mut self, wall_us: u64, most: u64) -> bool {
         let number = wall_us / SLOT_US;
         let count = self.sizes.len();
         let mut entries = self.entries();
@@ -56,10 +57,10 @@ impl RecordedTime {
         let Some(first) = self.sizes.pop_front() else { return Ok(None) };
         let mut last = first.number;
         let mut entries = first.entries;
-        while let Some(next) = self.sizes.pop_front_if(|next| entries + next.entries <= PORTION) {
+        while let Some(next) = self.sizes.pop_front_if(|next| entries + next.entries <= BATCH_ENTRIES_MAX) {
             (last, entries) = (next.number, entries + next.entries);
         }
         let read = async move |database| Ok(decisions::slots(&database, first.number..last + 1).await?);
-        Ok(Some(self.identity.report(Size::NextPage, read).await?))
+        Ok(Some(self.identity.report(ReportSize::NextPage, read).await?))
     }
 }

@@ -4,31 +4,31 @@
 mod competing_callers;
 mod messages;
 
-pub(crate) use competing_callers::{Others, Share};
-pub(crate) use messages::{Names, sentences};
+pub(crate) use competing_callers::{Competitors, Share};
+pub(crate) use messages::{Names, summarize};
 
 use crate::error::AdminError;
-use crate::reports::decision_reader::RecordedTime;
+use crate::reports::decision_reader::DecisionReader;
 use base::clock::wall_us;
 use std::time::Duration;
 use store::identity::Identity;
-use store::usage::decisions::{End, Entry, Head, SLOT_US, Slot, Who, slot_of};
+use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, SLOT_US, Slot, slot_for_request};
 
 /// The time for which a request from the last hour is polled, because its record may still be on the way to the database. The measured
 /// distance to the database is added.
-const SHIPPED_WITHIN: Duration = Duration::from_millis(750);
-const AGAIN: Duration = Duration::from_millis(100);
-const FRESH_US: u64 = 3_600_000_000;
+const RECORD_TIMEOUT: Duration = Duration::from_millis(750);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const RECENT_WINDOW_US: u64 = 3_600_000_000;
 
 /// The windows around a given time in which requests are searched. The narrow window, which allows for how imprecisely
 /// users read a clock, is tried first.
-const AROUND_US: [u64; 2] = [90_000_000, 900_000_000];
+const SEARCH_WINDOWS_US: [u64; 2] = [90_000_000, 900_000_000];
 /// The maximum number of entries that are read for one request's history, so that it is ready within a second.
 const READ_MAX: u64 = 300_000;
 
 /// The recorded decisions about one request.
 #[derive(Clone, Debug)]
-pub(crate) struct Story {
+pub(crate) struct RequestHistory {
     /// The request's attempts, in order. There is always at least one.
     pub(crate) tries: Vec<(Head, Entry)>,
     /// The number of rejections that share a record with this request's rejection.
@@ -40,88 +40,89 @@ pub(crate) struct Story {
 
 /// Statistics about a key's requests around a given time.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Around {
+pub(crate) struct NearbyStats {
     pub(crate) within_us: u64,
     pub(crate) requests: u64,
     pub(crate) refused: u64,
     pub(crate) waited: u64,
 }
 
-impl Story {
-    fn of(slot: &Slot, entries: &[Entry]) -> Option<Self> {
+impl RequestHistory {
+    fn from_entries(slot: &Slot, entries: &[Entry]) -> Option<Self> {
         let last = entries.last()?;
         let tries = entries.iter().map(|entry| (slot.heads[entry.head].clone(), *entry)).collect();
         Some(Self {
             tries,
-            equal: slot.heads[last.head].refusal.as_ref().map_or(0, |_| slot.count_like(last)),
+            equal: slot.heads[last.head].refusal.as_ref().map_or(0, |_| slot.count_similar(last)),
             is_of_flood: false,
         })
     }
 
     /// Returns the history of the request with this ID.
-    pub(crate) async fn by_id(identity: &Identity, id: [u8; 16]) -> Result<Option<Self>, AdminError> {
-        let begins_us = slot_of(&id).saturating_mul(SLOT_US);
-        let is_fresh = wall_us().abs_diff(begins_us) < FRESH_US;
-        let wait = if is_fresh { identity.allow_for_distance(SHIPPED_WITHIN) } else { Duration::ZERO };
+    pub(crate) async fn find_by_id(identity: &Identity, id: [u8; 16]) -> Result<Option<Self>, AdminError> {
+        let begins_us = slot_for_request(&id).saturating_mul(SLOT_US);
+        let is_fresh = wall_us().abs_diff(begins_us) < RECENT_WINDOW_US;
+        let wait = if is_fresh { identity.allow_for_distance(RECORD_TIMEOUT) } else { Duration::ZERO };
         let deadline = base::clock::boot() + wait;
         loop {
             let is_last_try = base::clock::boot() >= deadline;
             // A flood may have started in the previous slot.
             let mut records =
-                RecordedTime::of(identity, begins_us.saturating_sub(SLOT_US)..begins_us.saturating_add(1)).await?;
+                DecisionReader::open(identity, begins_us.saturating_sub(SLOT_US)..begins_us.saturating_add(1)).await?;
             let mut flood = None;
             while let Some(slots) = records.next().await? {
                 for slot in &slots {
                     if let Some(entries) = slot.requests().find(|entries| entries[0].request == id) {
-                        return Ok(Self::of(slot, entries));
+                        return Ok(Self::from_entries(slot, entries));
                     }
-                    flood = flood.or_else(|| Self::in_flood(slot, id));
+                    flood = flood.or_else(|| Self::from_flood(slot, id));
                 }
             }
             if is_last_try {
                 return Ok(flood);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Returns the flood that the request's process was counting when the request arrived, if there was exactly one.
-    fn in_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
+    fn from_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
         let mut floods = slot.entries.iter().filter(|entry| {
-            let End::Refused(refused) = entry.facts.end else { return false };
-            let came_us = Entry { request: id, ..**entry }.came_us();
-            let is_within = (entry.came_us()..=entry.came_us() + refused.more_within_us + 1_000).contains(&came_us);
+            let AttemptEnd::Refused(refused) = entry.facts.end else { return false };
+            let came_us = Entry { request: id, ..**entry }.arrival_us();
+            let is_within =
+                (entry.arrival_us()..=entry.arrival_us() + refused.more_within_us + 1_000).contains(&came_us);
             refused.more > 0 && entry.request[6..12] == id[6..12] && is_within
         });
         let only = floods.next().filter(|first| floods.all(|other| other.head == first.head))?;
-        Self::of(slot, &[*only]).map(|story| Self { is_of_flood: true, ..story })
+        Self::from_entries(slot, &[*only]).map(|story| Self { is_of_flood: true, ..story })
     }
 
     /// Finds the caller's request around `at_us` that most needs an explanation. In order of preference, this is the
     /// nearest rejection, the longest wait, or the nearest request.
-    pub(crate) async fn near(
+    pub(crate) async fn find_near(
         identity: &Identity,
         at_us: u64,
-        is_theirs: impl Fn(Who) -> bool,
-    ) -> Result<Option<(Self, Around)>, AdminError> {
-        for within_us in AROUND_US {
+        is_theirs: impl Fn(CallerIds) -> bool,
+    ) -> Result<Option<(Self, NearbyStats)>, AdminError> {
+        for within_us in SEARCH_WINDOWS_US {
             let time = at_us.saturating_sub(within_us)..at_us.saturating_add(within_us);
-            let mut records = RecordedTime::of(identity, time.clone()).await?;
-            let mut around = Around { within_us, ..Around::default() };
-            records.keep_near(at_us, READ_MAX);
+            let mut records = DecisionReader::open(identity, time.clone()).await?;
+            let mut around = NearbyStats { within_us, ..NearbyStats::default() };
+            records.retain_nearest(at_us, READ_MAX);
             let mut best: Option<(_, Self)> = None;
             while let Some(slots) = records.next().await? {
                 for slot in &slots {
-                    let theirs = slot
-                        .requests()
-                        .filter(|tries| is_theirs(slot.heads[tries[0].head].who) && time.contains(&tries[0].came_us()));
+                    let theirs = slot.requests().filter(|tries| {
+                        is_theirs(slot.heads[tries[0].head].who) && time.contains(&tries[0].arrival_us())
+                    });
                     let ranked = theirs
                         .filter_map(|tries| Some((around.count(tries, at_us)?, tries)))
                         .max_by_key(|(rank, _)| *rank);
                     if let Some((rank, tries)) =
                         ranked.filter(|(rank, _)| best.as_ref().is_none_or(|(known, _)| rank > known))
                     {
-                        best = Self::of(slot, tries).map(|story| (rank, story));
+                        best = Self::from_entries(slot, tries).map(|story| (rank, story));
                     }
                 }
             }
@@ -138,7 +139,7 @@ impl Story {
     }
 
     /// Returns the attempt that hit a limit: the rejected attempt, or else the attempt that waited longest.
-    pub(crate) fn held_up(&self) -> Option<&(Head, Entry)> {
+    pub(crate) fn limited_attempt(&self) -> Option<&(Head, Entry)> {
         let met = self.tries.iter().filter(|(head, _)| head.limit.is_some());
         met.max_by_key(|(head, entry)| (head.refusal.is_some(), entry.facts.wait.us))
     }
@@ -149,15 +150,15 @@ impl Story {
     }
 }
 
-impl Around {
+impl NearbyStats {
     /// Counts a request and returns its rank. A higher rank means that the request is more in need of an explanation.
     fn count(&mut self, tries: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
         let last = tries.last()?;
         let wait_us = tries.iter().map(|entry| entry.facts.queued_us()).sum::<u64>();
-        let is_refused = matches!(last.facts.end, End::Refused(_));
+        let is_refused = matches!(last.facts.end, AttemptEnd::Refused(_));
         self.requests += last.facts.count();
         self.refused += if is_refused { last.facts.count() } else { 0 };
         self.waited += u64::from(wait_us > 0);
-        Some((is_refused, if is_refused { 0 } else { wait_us }, u64::MAX - last.came_us().abs_diff(at_us)))
+        Some((is_refused, if is_refused { 0 } else { wait_us }, u64::MAX - last.arrival_us().abs_diff(at_us)))
     }
 }

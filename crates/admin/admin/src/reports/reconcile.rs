@@ -11,7 +11,7 @@ use store::usage::ProviderDay;
 const HALF_CENT: u64 = 5_000_000;
 
 /// The words in an item's name that describe the type of usage and do not identify the model.
-const OF_USE: [&str; 37] = [
+const USAGE_WORDS: [&str; 37] = [
     "generate",
     "generatecontent",
     "embedcontent",
@@ -53,7 +53,7 @@ const OF_USE: [&str; 37] = [
 
 /// One line of an invoice.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct BillLine {
+pub(crate) struct InvoiceLine {
     /// The provider's name for the item, e.g. `priority | gpt-5-2025-08-07, input`.
     pub(crate) item: String,
     pub(crate) cost_nano_usd: Option<i64>,
@@ -64,7 +64,7 @@ pub(crate) struct BillLine {
 
 /// The billed and recorded totals for one model on one day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Compared {
+pub(crate) struct InvoiceComparison {
     pub(crate) model: String,
     pub(crate) billed_nano_usd: i64,
     pub(crate) booked_nano_usd: i64,
@@ -83,7 +83,7 @@ pub(crate) struct Reason {
 
 /// Extracts the normalized model name and the service tier from a name. For example, `Claude Opus 4.6` and
 /// `claude-opus-4-6-20260101` are the same model.
-pub(crate) fn read_name(name: &str) -> (String, &'static str) {
+pub(crate) fn parse_item_name(name: &str) -> (String, &'static str) {
     let name = name.rsplit('/').next().unwrap_or(name).to_lowercase();
     let mut words: Vec<&str> = name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let classes = ServiceClass::ALL.map(ServiceClass::name);
@@ -96,61 +96,64 @@ pub(crate) fn read_name(name: &str) -> (String, &'static str) {
         let end = words[date..].iter().position(|word| !is_number(word)).map_or(words.len(), |more| date + more);
         words.drain(date..end);
     }
-    words.retain(|word| !OF_USE.contains(word) && !classes.contains(word));
+    words.retain(|word| !USAGE_WORDS.contains(word) && !classes.contains(word));
     // Anthropic has used both `claude-3-5-haiku` and `Claude Haiku 3.5`.
     words.sort_by_key(|word| is_number(word));
     (words.join("-"), class)
 }
 
 /// Compares one day's invoice lines with its recorded requests. `calls` must use the provider's model names.
-pub(crate) fn compare(lines: &[BillLine], calls: &[ProviderDay]) -> Vec<Compared> {
-    let mut models: BTreeMap<String, (Vec<&BillLine>, Vec<&ProviderDay>)> = BTreeMap::new();
-    lines.iter().for_each(|line| models.entry(read_name(&line.item).0).or_default().0.push(line));
+pub(crate) fn compare(lines: &[InvoiceLine], calls: &[ProviderDay]) -> Vec<InvoiceComparison> {
+    let mut models: BTreeMap<String, (Vec<&InvoiceLine>, Vec<&ProviderDay>)> = BTreeMap::new();
+    lines.iter().for_each(|line| models.entry(parse_item_name(&line.item).0).or_default().0.push(line));
     // An export that is not split by model contains only the day's total.
     let is_split = lines.is_empty() || lines.iter().any(|line| !line.item.is_empty());
     for call in calls {
-        models.entry(if is_split { read_name(&call.model).0 } else { String::new() }).or_default().1.push(call);
+        models.entry(if is_split { parse_item_name(&call.model).0 } else { String::new() }).or_default().1.push(call);
     }
     let compared = models.into_values().map(|(lines, calls)| {
         let named = calls.first().map(|call| &call.model).or(lines.first().map(|line| &line.item)).filter(|_| is_split);
-        let mut one = Compared {
+        let mut one = InvoiceComparison {
             model: named.map_or("all models", |name| name.split(',').next().unwrap_or(name)).to_owned(),
-            ..sums(&lines, &calls)
+            ..compute_totals(&lines, &calls)
         };
-        if !agrees(&one, &lines) {
-            one.reasons =
-                ServiceClass::ALL.iter().flat_map(|class| of_class(class.name(), is_split, &lines, &calls)).collect();
+        if !is_within_tolerance(&one, &lines) {
+            one.reasons = ServiceClass::ALL
+                .iter()
+                .flat_map(|class| explain_tier(class.name(), is_split, &lines, &calls))
+                .collect();
         }
         one
     });
     compared.collect()
 }
 
-fn sums(lines: &[&BillLine], calls: &[&ProviderDay]) -> Compared {
-    Compared {
+fn compute_totals(lines: &[&InvoiceLine], calls: &[&ProviderDay]) -> InvoiceComparison {
+    InvoiceComparison {
         billed_nano_usd: lines.iter().filter_map(|line| line.cost_nano_usd).fold(0, i64::saturating_add),
         billed_tokens: lines.iter().filter_map(|line| line.tokens).reduce(u64::saturating_add),
         booked_nano_usd: calls.iter().map(|call| call.cost_nano_usd).sum(),
         booked_tokens: calls.iter().map(|call| call.tokens).sum(),
-        ..Compared::default()
+        ..InvoiceComparison::default()
     }
 }
 
-fn agrees(sums: &Compared, lines: &[&BillLine]) -> bool {
+fn is_within_tolerance(sums: &InvoiceComparison, lines: &[&InvoiceLine]) -> bool {
     let rounded = lines.iter().map(|line| line.rounded).fold(1, u64::saturating_add);
     sums.billed_nano_usd.abs_diff(sums.booked_nano_usd) <= HALF_CENT.saturating_mul(rounded)
 }
 
 /// Explains why the totals differ for one service tier of a model.
-fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&ProviderDay]) -> Vec<Reason> {
-    let lines: Vec<&BillLine> = all_lines.iter().copied().filter(|line| read_name(&line.item).1 == class).collect();
+fn explain_tier(class: &str, is_split: bool, all_lines: &[&InvoiceLine], all_calls: &[&ProviderDay]) -> Vec<Reason> {
+    let lines: Vec<&InvoiceLine> =
+        all_lines.iter().copied().filter(|line| parse_item_name(&line.item).1 == class).collect();
     let calls: Vec<&ProviderDay> = all_calls
         .iter()
         .copied()
         .filter(|call| if is_split { call.class == class } else { class == "standard" })
         .collect();
-    let own = sums(&lines, &calls);
-    let all = sums(all_lines, all_calls);
+    let own = compute_totals(&lines, &calls);
+    let all = compute_totals(all_lines, all_calls);
     if own.billed_nano_usd == own.booked_nano_usd {
         return Vec::new();
     }
@@ -191,7 +194,7 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
 /// Explains a cost difference that is not caused by a missing model or a mismatched service tier.
 fn explain_cost(
     class: &str,
-    own: &Compared,
+    own: &InvoiceComparison,
     calls: &[&ProviderDay],
     add_reason: &mut impl FnMut(&'static str, String),
 ) {
@@ -211,7 +214,7 @@ fn explain_cost(
         );
     }
     match own.billed_tokens.filter(|tokens| *tokens > 0) {
-        Some(tokens) => by_tokens(own, tokens, (of_price, unpriced), calls, add_reason),
+        Some(tokens) => explain_by_tokens(own, tokens, (of_price, unpriced), calls, add_reason),
         None if unpriced > 0 => {}
         None => {
             if broken > 0 {
@@ -231,8 +234,8 @@ fn explain_cost(
 }
 
 /// Uses the invoice's token count to distinguish differences in usage from differences in price.
-fn by_tokens(
-    own: &Compared,
+fn explain_by_tokens(
+    own: &InvoiceComparison,
     tokens: u64,
     (of_price, unpriced): (&'static str, u64),
     calls: &[&ProviderDay],
@@ -299,16 +302,16 @@ mod tests {
             ("Generate_content text output token count for gemini 3 flash flex", "gemini-3-flash-preview", "flex"),
             ("Gemini 2.5 Pro Thinking Text Output - Predictions", "gemini-2.5-pro", "standard"),
         ] {
-            assert_eq!(read_name(theirs), (read_name(ours).0, class), "{theirs}");
+            assert_eq!(parse_item_name(theirs), (parse_item_name(ours).0, class), "{theirs}");
         }
         let apart = ["gpt-5", "gpt-5-mini", "gpt-5.4", "gpt-4.5", "gemini-2.5-flash", "gemini-2.5-flash-lite"]
-            .map(|name| read_name(name).0);
+            .map(|name| parse_item_name(name).0);
         assert_eq!(apart.iter().collect::<std::collections::BTreeSet<_>>().len(), apart.len());
     }
 
     #[test]
     fn each_difference_has_its_reason() {
-        let line = |item: &str, cost: i64, tokens: Option<u64>| BillLine {
+        let line = |item: &str, cost: i64, tokens: Option<u64>| InvoiceLine {
             item: item.into(),
             cost_nano_usd: Some(cost),
             tokens,

@@ -5,16 +5,16 @@
 mod prior_usage;
 mod scenario;
 
-pub(crate) use scenario::{Scenario, Today};
+pub(crate) use scenario::{CurrentLimits, Scenario};
 
 use crate::error::AdminError;
 use crate::limits::quotas::QuotaLedger;
 use crate::limits::tenant_cache::Tenants;
-use crate::reports::decision_reader::RecordedTime;
+use crate::reports::decision_reader::DecisionReader;
 use engine::App;
 use ledger::model::{Scope, ScopeKind};
-use prior_usage::UsedBefores;
-use replay::{Arrivals, Batch, Party, Recorded, Replayed, Run, STEPS_MAX, Stream};
+use prior_usage::PriorUsageCache;
+use replay::{Arrivals, Batch, RecordedOutcomes, ReplayResult, Run, STEPS_MAX, Stream, StreamLimits};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// The warm-up period before the requested time range, during which requests fill the pools' queues as they originally
 /// did.
-const BEFORE_US: u64 = 120_000_000;
+const WARM_UP_US: u64 = 120_000_000;
 
 /// The number of entries above which a replay advances in steps of `STEP_US`. Simulating each message between node and
 /// leader would take 30 µs per request.
-const EXACT_MAX: u64 = 1_000_000;
+const EXACT_ENTRIES_MAX: u64 = 1_000_000;
 const STEP_US: u64 = 100_000;
 
 /// The maximum number of concurrent replays on a node. A further replay waits for up to `WAIT_MAX`.
@@ -49,18 +49,18 @@ pub(crate) struct Outcome {
     /// The longest step that the replay may have taken, or 0 if it did not use steps.
     pub(crate) step_us: u64,
     /// The outcomes that were actually recorded.
-    pub(crate) recorded: Recorded,
+    pub(crate) recorded: RecordedOutcomes,
     /// The simulated outcomes under each set of limits.
-    pub(crate) replayed: Vec<Replayed>,
+    pub(crate) replayed: Vec<ReplayResult>,
 }
 
 /// A running replay under one set of limits.
-struct Lane<'a> {
+struct ReplayWorker<'a> {
     scenario: &'a Scenario,
     /// The tenants whose earlier usage has been passed to this replay.
     seen: HashSet<Scope>,
-    work: mpsc::Sender<(Vec<Party>, Arc<Batch>)>,
-    end: oneshot::Receiver<Replayed>,
+    work: mpsc::Sender<(Vec<StreamLimits>, Arc<Batch>)>,
+    end: oneshot::Receiver<ReplayResult>,
 }
 
 impl Replays {
@@ -69,14 +69,14 @@ impl Replays {
     }
 
     /// Returns the limits that are currently in effect.
-    pub(crate) fn today(&self) -> Today {
-        Today::of(&self.app, &self.quotas)
+    pub(crate) fn current_limits(&self) -> CurrentLimits {
+        CurrentLimits::capture(&self.app, &self.quotas)
     }
 
     /// Replays the requests in a time range, limited to the latest `most` entries.
     pub(crate) async fn run(
         &self,
-        today: &Today,
+        today: &CurrentLimits,
         scenarios: &[Scenario],
         (time, most): (Range<u64>, u64),
     ) -> Result<Outcome, AdminError> {
@@ -85,30 +85,31 @@ impl Replays {
             retry_after_s: 60,
         };
         let _turn = tokio::time::timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
-        let mut records = RecordedTime::of(&self.app.identity, time.start.saturating_sub(BEFORE_US)..time.end).await?;
-        records.keep_near(time.end, most);
-        let begins_us = records.begins_us().unwrap_or(time.start);
+        let mut records =
+            DecisionReader::open(&self.app.identity, time.start.saturating_sub(WARM_UP_US)..time.end).await?;
+        records.retain_nearest(time.end, most);
+        let begins_us = records.start_us().unwrap_or(time.start);
         let time = time.start.max(begins_us).min(time.end)..time.end;
-        let step_us = if records.entries() > EXACT_MAX { STEP_US } else { 0 };
-        let lanes = scenarios.iter().map(|scenario| Lane::start(today, scenario, begins_us, step_us));
+        let step_us = if records.entries() > EXACT_ENTRIES_MAX { STEP_US } else { 0 };
+        let lanes = scenarios.iter().map(|scenario| ReplayWorker::start(today, scenario, begins_us, step_us));
         let mut lanes = lanes.collect::<Result<Vec<_>, _>>()?;
         let mut tenants = Tenants::new(&self.app.identity);
-        let mut used = UsedBefores::new(&self.app.identity, &self.quotas, time.start);
+        let mut used = PriorUsageCache::new(&self.app.identity, &self.quotas, time.start);
         let mut arrivals = Arrivals::new(time.clone());
         let mut known = 0;
         loop {
             let slots = records.next().await?;
             let is_last = slots.is_none();
             let read = tokio::task::spawn_blocking(move || (arrivals.batch(&slots.unwrap_or_default()), arrivals));
-            let (batch, read) = read.await.map_err(broken)?;
+            let (batch, read) = read.await.map_err(replay_error)?;
             let batch = Arc::new(batch);
             let new = &read.streams()[known..];
             for lane in &mut lanes {
                 let mut parties = Vec::new();
                 for stream in new {
-                    parties.push(lane.party(today, stream, &mut tenants, &mut used).await?);
+                    parties.push(lane.stream_limits(today, stream, &mut tenants, &mut used).await?);
                 }
-                lane.work.send((parties, batch.clone())).await.map_err(broken)?;
+                lane.work.send((parties, batch.clone())).await.map_err(replay_error)?;
             }
             (known, arrivals) = (known + new.len(), read);
             if is_last {
@@ -117,16 +118,16 @@ impl Replays {
         }
         let mut replayed = Vec::new();
         for end in lanes.into_iter().map(|lane| lane.end).collect::<Vec<_>>() {
-            replayed.push(end.await.map_err(broken)?);
+            replayed.push(end.await.map_err(replay_error)?);
         }
-        Ok(Outcome { time, step_us: step_us * STEPS_MAX, recorded: arrivals.end(), replayed })
+        Ok(Outcome { time, step_us: step_us * STEPS_MAX, recorded: arrivals.finish(), replayed })
     }
 }
 
-impl<'a> Lane<'a> {
+impl<'a> ReplayWorker<'a> {
     /// Starts a replay on a dedicated thread. The thread exits when its input channel is closed.
-    fn start(today: &Today, scenario: &'a Scenario, begins_us: u64, step_us: u64) -> Result<Self, AdminError> {
-        let (work, mut batches) = mpsc::channel::<(Vec<Party>, Arc<Batch>)>(2);
+    fn start(today: &CurrentLimits, scenario: &'a Scenario, begins_us: u64, step_us: u64) -> Result<Self, AdminError> {
+        let (work, mut batches) = mpsc::channel::<(Vec<StreamLimits>, Arc<Batch>)>(2);
         let (done, end) = oneshot::channel();
         let setup = today.setup(scenario, step_us);
         let is_watched = scenario.is_watched;
@@ -139,24 +140,24 @@ impl<'a> Lane<'a> {
             let mut run = Run::new(setup, begins_us, is_watched);
             while let Some((parties, batch)) = batches.blocking_recv() {
                 parties.into_iter().for_each(|party| run.add(party));
-                run.take(&batch);
+                run.replay_batch(&batch);
             }
             // The caller may have stopped waiting.
-            let _ = done.send(run.end());
+            let _ = done.send(run.finish());
         };
-        std::thread::Builder::new().name("replay".to_owned()).spawn(decide).map_err(broken)?;
+        std::thread::Builder::new().name("replay".to_owned()).spawn(decide).map_err(replay_error)?;
         Ok(Self { scenario, seen: HashSet::new(), work, end })
     }
 
     /// Returns the limits that apply to a stream of requests in this scenario.
-    async fn party(
+    async fn stream_limits(
         &mut self,
-        today: &Today,
+        today: &CurrentLimits,
         stream: &Stream,
         tenants: &mut Tenants,
-        used: &mut UsedBefores<'_>,
-    ) -> Result<Party, AdminError> {
-        let mut party = Party {
+        used: &mut PriorUsageCache<'_>,
+    ) -> Result<StreamLimits, AdminError> {
+        let mut party = StreamLimits {
             pool: stream.pool.clone(),
             pool_limits: today.pool_limits(self.scenario, &stream.pool),
             key: Scope { kind: ScopeKind::Key, id: stream.who.key.unwrap_or_default() },
@@ -170,7 +171,7 @@ impl<'a> Lane<'a> {
             party.priority = party.priority.or(tenant.priority.filter(|_| today.has_priorities));
             for (limits, group) in tenant.limits_for(&[&stream.model, &stream.pool]) {
                 if self.seen.insert(limits.scope) {
-                    party.used_before.extend(used.of(scope, &limits, group).await?);
+                    party.used_before.extend(used.get(scope, &limits, group).await?);
                 }
                 party.tenants.push(limits);
             }
@@ -179,7 +180,7 @@ impl<'a> Lane<'a> {
     }
 }
 
-fn broken(cause: impl std::fmt::Display) -> AdminError {
+fn replay_error(cause: impl std::fmt::Display) -> AdminError {
     tracing::error!(%cause, "a replay of recorded requests failed");
     AdminError::Internal
 }

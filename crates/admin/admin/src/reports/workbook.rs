@@ -3,20 +3,20 @@
 
 use rust_xlsxwriter::{Format, Workbook, XlsxError};
 use std::io::Read;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The maximum number of rows in a sheet, including the header.
 const ROWS_MAX: u32 = 1_048_576;
 
 /// The columns that contain names, which are text even if they consist of digits.
-const NAMES: [&str; 9] = ["key", "user", "team", "model", "provider", "tag", "session", "name", "pool"];
-const NANO_USD: &str = "cost_nano_usd";
+const TEXT_COLUMNS: [&str; 9] = ["key", "user", "team", "model", "provider", "tag", "session", "name", "pool"];
+const COST_COLUMN: &str = "cost_nano_usd";
 
 /// Converts a CSV report to a spreadsheet file.
 ///
 /// # Errors
 /// Returns an error message if the report cannot be read, has too many rows, or cannot be written.
-pub fn of_csv(rows: impl Read) -> Result<Vec<u8>, String> {
+pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, String> {
     let mut reader = csv::Reader::from_reader(rows);
     let wrong = |error: XlsxError| error.to_string();
     let unreadable = |error: csv::Error| format!("The report could not be read: {error}.");
@@ -28,9 +28,9 @@ pub fn of_csv(rows: impl Read) -> Result<Vec<u8>, String> {
     sheet.set_freeze_panes(1, 0).map_err(wrong)?;
     for (column, name) in (0u16..).zip(&head) {
         sheet
-            .set_column_width(column, if name.ends_with("id") || NAMES.contains(&name) { 24 } else { 16 })
+            .set_column_width(column, if name.ends_with("id") || TEXT_COLUMNS.contains(&name) { 24 } else { 16 })
             .map_err(wrong)?;
-        let name = if name == NANO_USD { "cost_usd" } else { name };
+        let name = if name == COST_COLUMN { "cost_usd" } else { name };
         sheet.write_string_with_format(0, column, name, &bold).map_err(wrong)?;
     }
     for (row, record) in (1u32..).zip(reader.records()) {
@@ -46,11 +46,11 @@ pub fn of_csv(rows: impl Read) -> Result<Vec<u8>, String> {
             let number = cell
                 .parse::<f64>()
                 .ok()
-                .filter(|number| number.is_finite() && !NAMES.contains(&name) && !name.ends_with("_id"));
+                .filter(|number| number.is_finite() && !TEXT_COLUMNS.contains(&name) && !name.ends_with("_id"));
             let written = match (name, number) {
                 _ if cell.is_empty() => continue,
-                (NANO_USD, Some(nano)) => sheet.write_number_with_format(row, column, nano / 1e9, &dollars),
-                ("started_at", Some(at)) => sheet.write_string(row, column, moment(at as u64)),
+                (COST_COLUMN, Some(nano)) => sheet.write_number_with_format(row, column, nano / 1e9, &dollars),
+                ("started_at", Some(at)) => sheet.write_string(row, column, rfc3339(at as u64)),
                 (_, Some(number)) => sheet.write_number(row, column, number),
                 // A value that looks like a formula is written as text, so it does not need the leading quote that it
                 // has in CSV.
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn numbers_stay_numeric_and_user_input_stays_text() {
         let rows = "tag,calls,cost_nano_usd\n'=1+2,3,1500000\nVertrieb S\u{fc}d,4,\n0042,1,-7\n";
-        let mut book = Xlsx::new(std::io::Cursor::new(of_csv(rows.as_bytes()).unwrap())).unwrap();
+        let mut book = Xlsx::new(std::io::Cursor::new(from_csv(rows.as_bytes()).unwrap())).unwrap();
         let sheet = book.worksheet_range_at(0).unwrap().unwrap();
         let text = |text: &str| Data::String(text.to_owned());
         let read: Vec<Vec<Data>> = sheet.rows().map(<[Data]>::to_vec).collect();

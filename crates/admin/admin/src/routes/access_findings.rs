@@ -2,7 +2,7 @@
 
 use super::Admin;
 use engine::active_findings::Finding;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The number of keys that the finding lists.
 const LISTED_MAX: usize = 50;
@@ -13,7 +13,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     let warning = |kind: &str, what: String, hits: &str, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),
-        since: moment(base::clock::wall_us()),
+        since: rfc3339(base::clock::wall_us()),
         what,
         hits: hits.to_owned(),
         next,
@@ -47,7 +47,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
             format!(
                 "Confirm or reduce each key's access by running `gateway key update {}` with `--models` or \
                  `--priority`, or revoke the key",
-                store::format::word(&keys[0].caller.key_name)
+                store::format::shell_quote(&keys[0].caller.key_name)
             ),
         ));
     }

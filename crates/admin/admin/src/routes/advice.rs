@@ -2,53 +2,53 @@
 //! effect of more capacity and higher tiers.
 
 use super::fields::Fields;
-use super::preview::comparison::{Compared, by_key};
-use super::preview::{DAYS, doubts, guesses, key_names};
+use super::preview::comparison::{ReplayComparison, group_by_key};
+use super::preview::{DEFAULT_DAYS, assumption_notes, key_names, mismatch_notes};
 use super::{Admin, relative_time};
-use crate::doctor::findings::named;
+use crate::doctor::findings::scope_argument;
 use crate::error::{AdminError, json};
-use crate::format::{self, limit_shown, listed, number, several, span};
+use crate::format::{self, join_list, limit_json, number, several, span};
 use crate::limits::tenant_cache::{Tenant, Tenants};
-use crate::reports::replays::{Outcome, Scenario, Today};
+use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
-use replay::{Bindings, KeyPriority, LimitUse, Tally};
+use replay::{KeyPriority, LimitEffects, LimitUse, Tally};
 use serde_json::{Value, json as value};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use store::format::{moment, word};
+use store::format::{rfc3339, shell_quote};
 use store::identity::Tier;
-use store::usage::decisions::LimitOf;
+use store::usage::decisions::ReachedLimitOwner;
 
 /// The maximum number of rows in each list.
 const LINES_MAX: usize = 25;
 /// The maximum number of models, and of keys, for which an increase is simulated. Each simulation is a replay.
-const TRIED_MAX: usize = 2;
+const CANDIDATES_MAX: usize = 2;
 /// A limit counts as reached daily if it is reached on at least this many out of ten days with usage.
-const DAILY_OF_TEN: u64 = 8;
+const DAILY_THRESHOLD_TENTHS: u64 = 8;
 
 pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
-    let most = fields.whole("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = relative_time::time(&admin, &mut fields, Some(DAYS))?;
-    fields.done()?;
-    let today = admin.replays.today();
+    let mut fields = Fields::from_query(request.uri())?;
+    let most = fields.unsigned("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
+    let time = relative_time::read_range(&admin, &mut fields, Some(DEFAULT_DAYS))?;
+    fields.finish()?;
+    let today = admin.replays.current_limits();
     let watched = [Scenario { is_watched: true, ..Scenario::default() }];
     let mut outcome = admin.replays.run(&today, &watched, (time.clone(), most)).await?;
     let bindings = outcome.replayed[0].bindings.take().unwrap_or_default();
-    let keys = by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
+    let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
-    let named: Vec<(String, &Compared)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
+    let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
     let of_keys = keys
         .iter()
         .zip(&named)
         .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.today)));
     let of_keys: BTreeMap<Scope, (&str, &Tally)> = of_keys.collect();
-    let [never, daily, sometimes] = of_limits(&admin, &bindings).await;
-    let tries = tries(&admin, &today, &bindings, &of_keys).await?;
+    let [never, daily, sometimes] = classify_limits(&admin, &bindings).await;
+    let tries = candidate_changes(&admin, &today, &bindings, &of_keys).await?;
     let mut would_save = Vec::new();
     if !tries.is_empty() {
         let scenarios: Vec<Scenario> = tries.iter().map(|tried| tried.scenario.clone()).collect();
@@ -56,24 +56,25 @@ pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Resu
         let replayed = tries.iter().zip(&again.replayed);
         would_save.extend(
             replayed
-                .map(|(tried, run)| tried.shown([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])),
+                .map(|(tried, run)| tried.to_json([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])),
         );
     }
-    let notes: Vec<String> = doubts(&named).into_iter().chain(guesses(&outcome, &today, &watched[0])).collect();
+    let notes: Vec<String> =
+        mismatch_notes(&named).into_iter().chain(assumption_notes(&outcome, &today, &watched[0])).collect();
     let shown = value!({
-        "from": moment(outcome.time.start), "to": moment(outcome.time.end), "notes": notes,
+        "from": rfc3339(outcome.time.start), "to": rfc3339(outcome.time.end), "notes": notes,
         "requests": keys.iter().map(|(_, key)| key.happened.requests).sum::<u64>(), "binds_daily": daily, "binds_sometimes": sometimes,
-        "waits_behind": behind(&bindings, &of_keys), "would_save": would_save, "never_binds": never,
+        "waits_behind": contention_rows(&bindings, &of_keys), "would_save": would_save, "never_binds": never,
     });
     Ok(json(StatusCode::OK, &shown))
 }
 
 /// Returns three lists of limits: never reached, reached daily, and reached sometimes. The first list starts with the
 /// least used limit, and the other two start with the worst.
-async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
+async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<Value>; 3] {
     let mut lists: [Vec<&LimitUse>; 3] = Default::default();
     for one in bindings.limits.iter().filter(|one| one.days_used > 0) {
-        let is_daily = one.days_bound * 10 >= one.days_used * DAILY_OF_TEN;
+        let is_daily = one.days_bound * 10 >= one.days_used * DAILY_THRESHOLD_TENTHS;
         lists[if one.days_bound == 0 {
             0
         } else if is_daily {
@@ -91,8 +92,8 @@ async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
     let names = admin.identity.names(&scopes).await;
     let shown = |one: &LimitUse| {
         let of = match (&one.limit.of, one.limit.scope()) {
-            (LimitOf::Pool(label), _) => label.to_string(),
-            (_, scope) => scope.map(|scope| named(scope, names.get(&scope))).unwrap_or_default(),
+            (ReachedLimitOwner::Pool(label), _) => label.to_string(),
+            (_, scope) => scope.map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default(),
         };
         let which = format!("The limit of {} for {of}", format::limit(&one.limit));
         let days = several(one.days_used, "day");
@@ -103,11 +104,11 @@ async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
             0 => format!("{which}: never reached. Peak usage was {}% over {days}.", one.peak_percent()),
             bound => format!(
                 "{which}: reached on {bound} of {days}. It {}.",
-                listed(&[refused, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
+                join_list(&[refused, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
             ),
         };
         value!({
-            "sentence": sentence, "limit": limit_shown(&one.limit, &of), "days_used": one.days_used, "days_bound": one.days_bound,
+            "sentence": sentence, "limit": limit_json(&one.limit, &of), "days_used": one.days_used, "days_bound": one.days_bound,
             "refused": one.refused, "waited": one.waited, "wait_total_ms": one.wait_us / 1_000, "peak_percent": one.peak_percent(),
         })
     };
@@ -115,7 +116,7 @@ async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
 }
 
 /// Lists the keys that waited longest, each with the keys whose requests were served in the meantime.
-fn behind(bindings: &Bindings, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Value> {
+fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Value> {
     let mut ahead: BTreeMap<Scope, Vec<(u64, Scope)>> = BTreeMap::new();
     bindings.behind.iter().for_each(|((waiter, key), count)| ahead.entry(*waiter).or_default().push((*count, *key)));
     let shown = waiters(keys).into_iter().take(LINES_MAX).filter_map(|(key, name, tally)| {
@@ -125,7 +126,7 @@ fn behind(bindings: &Bindings, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Va
         let others = others.iter().take(3).filter_map(|(count, other)| Some((keys.get(other)?.0, *other == key, count * 100 / all)));
         let others: Vec<_> = others.filter(|(.., percent)| *percent > 0).collect();
         let said = |(other, is_own, percent): &(&str, bool, u64)| format!("{} ({percent}%)", if *is_own { "its own requests" } else { other });
-        let whom = listed(&others.iter().map(said).collect::<Vec<_>>(), 3);
+        let whom = join_list(&others.iter().map(said).collect::<Vec<_>>(), 3);
         let whom = if whom.is_empty() { "many other keys (each under 1%)".to_owned() } else { whom };
         let sentence = format!("Key \"{name}\" spent a total of {} in the queue across {}. It waited behind {whom}.", span(tally.wait_us), several(tally.waited, "request"));
         let others: Vec<Value> = others.iter().map(|(other, _, percent)| value!({ "key": other, "percent": percent })).collect();
@@ -146,7 +147,7 @@ fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a 
 }
 
 /// A candidate improvement to simulate.
-struct Tried {
+struct CandidateChange {
     /// A description of the change, worded as the start of a sentence.
     what: String,
     scenario: Scenario,
@@ -158,21 +159,21 @@ struct Tried {
 
 /// Returns the changes to simulate: more capacity for the models that delay or reject the most requests, and the next
 /// tier for the keys that wait longest.
-async fn tries(
+async fn candidate_changes(
     admin: &Admin,
-    today: &Today,
-    bindings: &Bindings,
+    today: &CurrentLimits,
+    bindings: &LimitEffects,
     keys: &BTreeMap<Scope, (&str, &Tally)>,
-) -> Result<Vec<Tried>, AdminError> {
+) -> Result<Vec<CandidateChange>, AdminError> {
     let mut pools: BTreeMap<Arc<str>, u64> = BTreeMap::new();
     for one in bindings.limits.iter().filter(|one| one.days_bound > 0) {
-        if let LimitOf::Pool(label) = &one.limit.of {
+        if let ReachedLimitOwner::Pool(label) = &one.limit.of {
             *pools.entry(label.clone()).or_default() += one.refused + one.waited;
         }
     }
     let mut pools: Vec<_> = pools.into_iter().collect();
     pools.sort_by_key(|(_, held_up)| Reverse(*held_up));
-    let more = pools.into_iter().take(TRIED_MAX).map(|(label, _)| {
+    let more = pools.into_iter().take(CANDIDATES_MAX).map(|(label, _)| {
         let targets = today.target_count(&label).max(1);
         let what = match targets {
             1 => {
@@ -181,17 +182,17 @@ async fn tries(
             _ => format!("If you added another target to model \"{label}\", similar to its current {targets} targets"),
         };
         let scenario = Scenario { scaled: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
-        Tried { what, scenario, pool: Some(label), key: None, command: None }
+        CandidateChange { what, scenario, pool: Some(label), key: None, command: None }
     });
-    let (mut tries, mut tenants): (Vec<Tried>, _) = (more.collect(), Tenants::new(&admin.identity));
-    for (key, name, _) in waiters(keys).into_iter().filter(|_| today.has_priorities).take(TRIED_MAX) {
+    let (mut tries, mut tenants): (Vec<CandidateChange>, _) = (more.collect(), Tenants::new(&admin.identity));
+    for (key, name, _) in waiters(keys).into_iter().filter(|_| today.has_priorities).take(CANDIDATES_MAX) {
         let Some(tenant) = tenants.get(key).await? else { continue };
         let higher = |now: KeyPriority| {
             Tier::ALL.into_iter().rev().find(|tier| tier.priority().0 < now.own).map(|tier| (now, tier))
         };
         let Some((now, tier)) = tenant.priority.and_then(higher) else { continue };
         let priority = Some(KeyPriority { own: tier.priority().0, tier, ..now });
-        tries.push(Tried {
+        tries.push(CandidateChange {
             what: format!("If you moved key \"{name}\" to the {} tier", tier.as_str()),
             scenario: Scenario {
                 tenants: [(key, Tenant { priority, ..Tenant::clone(&tenant) })].into(),
@@ -199,16 +200,16 @@ async fn tries(
             },
             pool: None,
             key: Some(key.id),
-            command: Some(format!("gateway key update {} --tier {}", word(name), tier.as_str())),
+            command: Some(format!("gateway key update {} --tier {}", shell_quote(name), tier.as_str())),
         });
     }
     Ok(tries)
 }
 
-impl Tried {
+impl CandidateChange {
     /// Describes the change's effect on the targeted requests and on all other requests, given the replays without and
     /// with the change.
-    fn shown(&self, runs: [(&Outcome, &[Tally]); 2]) -> Value {
+    fn to_json(&self, runs: [(&Outcome, &[Tally]); 2]) -> Value {
         let [[own, others], [own_then, others_then]] = runs.map(|(outcome, tallies)| {
             let mut sums = [Tally::default(), Tally::default()];
             for (stream, tally) in outcome.recorded.streams.iter().zip(tallies) {

@@ -13,12 +13,12 @@ pub(super) async fn test(State(admin): State<Admin>) -> Response {
     let webhook = admin.app.webhook.as_ref();
     let id = format!("{:016x}", getrandom::u64().unwrap_or_default());
     let alert = value!({ "id": id, "type": "test", "what": "Test alert: your webhook is working." });
-    let alerts = match webhook.filter(|webhook| webhook.takes_alerts()) {
+    let alerts = match webhook.filter(|webhook| webhook.has_alert_url()) {
         Some(webhook) => outcome(webhook.send(&alert).await),
         None => value!({ "state": "not_set" }),
     };
-    let heartbeat = match webhook.filter(|webhook| webhook.takes_heartbeats()) {
-        Some(webhook) => outcome(Webhook::beat(webhook).await),
+    let heartbeat = match webhook.filter(|webhook| webhook.has_heartbeat_url()) {
+        Some(webhook) => outcome(Webhook::send_heartbeat(webhook).await),
         None => value!({ "state": "not_set" }),
     };
     json(StatusCode::OK, &value!({ "alerts": alerts, "heartbeat": heartbeat }))

@@ -1,14 +1,14 @@
 //! The complete route table. The operator router and the manual's table of roles are both generated from it.
 
-use super::audit::audited;
+use super::audit::audit_middleware;
 use super::authentication::guard;
-use super::route::{Access, ROOT, Route, user_route};
+use super::route::{ADMIN_PREFIX, Access, Route, user_route};
 use super::{Admin, device_login, explain_request, litellm, me, openapi, own_keys, route_table, sign_in};
 use crate::error::AdminError;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, delete, get, post};
-use dialects::endpoints::{KINDS, Sent};
+use dialects::endpoints::{KINDS, RequestEncoding};
 use store::identity::Role;
 
 /// Returns the routes for users and for signing in.
@@ -17,7 +17,13 @@ fn user_routes() -> Vec<Route> {
     vec![
         user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
         user_route(AnyKey, "get", "/api/v1/me", "Show the caller's limits, usage and models", get(me::me)),
-        user_route(AnyKey, "get", "/api/v1/me/why", "Explain one of the caller's requests", get(explain_request::own)),
+        user_route(
+            AnyKey,
+            "get",
+            "/api/v1/me/why",
+            "Explain one of the caller's requests",
+            get(explain_request::explain_own),
+        ),
         user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
         user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
         user_route(OwnScope, "get", "/api/v1/me/keys", "List the user's keys", get(own_keys::list)),
@@ -31,31 +37,31 @@ fn user_routes() -> Vec<Route> {
             "Choose the team that is billed for the user's requests",
             post(own_keys::choose_team),
         ),
-        user_route(SignIn, "post", "/api/v1/me/devices", "Approve a device login", post(device_login::allow)),
-        user_route(Public, "get", "/api/v1/sign-in", "List the identity providers", get(sign_in::begun)),
-        user_route(Public, "post", "/api/v1/sign-in", "Exchange an authorization code", post(sign_in::signed_in)),
+        user_route(SignIn, "post", "/api/v1/me/devices", "Approve a device login", post(device_login::approve)),
+        user_route(Public, "get", "/api/v1/sign-in", "List the identity providers", get(sign_in::list_providers)),
+        user_route(Public, "post", "/api/v1/sign-in", "Exchange an authorization code", post(sign_in::complete)),
         user_route(Public, "delete", "/api/v1/sign-in", "Sign out", delete(sign_in::sign_out)),
         user_route(
             Public,
             "get",
             "/.well-known/oauth-authorization-server",
             "Get OAuth metadata for device login",
-            get(device_login::addresses),
+            get(device_login::server_metadata),
         ),
-        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::begin)),
+        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::start)),
         user_route(Public, "post", "/oauth/token", "Complete an approved device login", post(device_login::token)),
         user_route(
-            Access::Roles(any_role()),
+            Access::Roles(admin_route_roles()),
             "get",
             "/api/v1/openapi.json",
             "Get the OpenAPI description of the admin API",
-            get(openapi::shown),
+            get(openapi::serve),
         ),
     ]
 }
 
 /// Returns the roles that have access to at least one admin route.
-fn any_role() -> Vec<Role> {
+fn admin_route_roles() -> Vec<Role> {
     Role::ALL.into_iter().filter(|role| *role != Role::GatewayUser).collect()
 }
 
@@ -65,8 +71,8 @@ pub fn router(admin: Admin) -> Router {
     let add = |router: Router<Admin>, route: Route| {
         let path = route.full_path();
         let access = route.access();
-        let handler = match route.act(&admin) {
-            Some(act) => route.handler.route_layer(from_fn_with_state(act, audited)),
+        let handler = match route.audit_action(&admin) {
+            Some(act) => route.handler.route_layer(from_fn_with_state(act, audit_middleware)),
             None => route.handler,
         };
         router.route(&path, handler.route_layer(rule(access)))
@@ -81,11 +87,11 @@ pub fn router(admin: Admin) -> Router {
     let admin_api = route_table::routes()
         .into_iter()
         .fold(Router::new(), add)
-        .route(ROOT, not_found())
-        .route(&format!("{ROOT}/{{*rest}}"), not_found())
+        .route(ADMIN_PREFIX, not_found())
+        .route(&format!("{ADMIN_PREFIX}/{{*rest}}"), not_found())
         .method_not_allowed_fallback(async || AdminError::MethodNotAllowed)
-        .layer(from_fn_with_state(admin.clone(), super::known))
-        .layer(rule(Access::Roles(any_role())));
+        .layer(from_fn_with_state(admin.clone(), super::require_ledger))
+        .layer(rule(Access::Roles(admin_route_roles())));
     user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
 }
 
@@ -188,7 +194,8 @@ pub fn route_rules() -> Vec<RouteRule> {
         RouteRule { method: route.method, path: route.full_path(), requirement }
     });
     let rule = |method, path: String, requirement| RouteRule { method, path, requirement };
-    let kinds = KINDS.into_iter().map(|kind| (if kind.sent == Sent::Socket { "get" } else { "post" }, kind.path));
+    let kinds =
+        KINDS.into_iter().map(|kind| (if kind.sent == RequestEncoding::Socket { "get" } else { "post" }, kind.path));
     let model_routes = MODEL_ROUTES.into_iter().chain(kinds);
     let with_scope = Requirement::Credential("A key or token with the endpoint's scope");
     operator
@@ -206,8 +213,10 @@ pub fn paths_without_rule(router: &Router) -> Vec<String> {
     let rules = route_rules();
     let has_rule = |path: &str| {
         let canonical = MODEL_BASES.iter().filter_map(|base| Some(format!("/v1{}", path.strip_prefix(base)?)));
-        let is_fallback =
-            path == ROOT || path == format!("{ROOT}/{{*rest}}") || path == "/" || path.contains("__private__");
+        let is_fallback = path == ADMIN_PREFIX
+            || path == format!("{ADMIN_PREFIX}/{{*rest}}")
+            || path == "/"
+            || path.contains("__private__");
         is_fallback || canonical.chain([path.to_owned()]).any(|path| rules.iter().any(|rule| rule.path == path))
     };
     // axum lists a router's paths only in its `Debug` output.

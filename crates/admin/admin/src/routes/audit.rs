@@ -3,18 +3,18 @@
 
 use super::Admin;
 use super::fields;
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use crate::error::AdminError;
 use axum::body::Body;
 use axum::extract::{RawPathParams, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
-use store::identity::OutsideChange;
+use store::identity::ExternalChange;
 
 /// The description of a route's changes in the audit log.
 #[derive(Clone, Debug)]
-pub(super) struct Act {
+pub(super) struct AuditAction {
     pub(super) admin: Admin,
     /// The name of the action, e.g. `pool.set`.
     pub(super) action: String,
@@ -25,9 +25,9 @@ pub(super) struct Act {
 }
 
 /// Runs the route, and writes an audit entry if it succeeds.
-pub(super) async fn audited(
-    State(act): State<Act>,
-    who: Who,
+pub(super) async fn audit_middleware(
+    State(act): State<AuditAction>,
+    who: AdminPrincipal,
     path: RawPathParams,
     request: Request,
     next: Next,
@@ -50,10 +50,10 @@ pub(super) async fn audited(
         if let (Some(before), Value::Object(detail)) = (before, &mut detail) {
             detail.insert("before".to_owned(), before);
         }
-        let Act { admin, action, kind, .. } = act;
+        let AuditAction { admin, action, kind, .. } = act;
         admin
             .identity
-            .note(OutsideChange { actor: who.actor, action, target_kind: kind, target_name: target, detail })
+            .record_audit(ExternalChange { actor: who.actor, action, target_kind: kind, target_name: target, detail })
             .await;
     }
     response
@@ -68,7 +68,7 @@ fn rule_before(admin: &Admin, name: &str) -> Value {
 /// Returns the values that would undo a change to a pool's limits. These are all current limits, plus 0 for each limit
 /// that the change adds.
 async fn limits_before(admin: &Admin, model: &str, asked: &Value) -> Option<Value> {
-    let pool = admin.capacity.list_known_pools().await.into_iter().find(|pool| pool.model == model)?;
+    let pool = admin.capacity.list_local_pools().await.into_iter().find(|pool| pool.model == model)?;
     let Value::Object(mut before) = serde_json::to_value(pool.limits).ok()? else { return None };
     before.retain(|_, limit| !limit.is_null());
     let changes = asked

@@ -1,7 +1,7 @@
 //! Identifies the caller of an operator route, and applies the route's access rule before the handler runs.
 
 use super::Admin;
-use super::principal::{Action, Who};
+use super::principal::{Action, AdminPrincipal};
 use super::route::Access;
 use crate::error::AdminError;
 use axum::extract::{FromRequestParts, Request, State};
@@ -13,7 +13,7 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use std::net::IpAddr;
 use std::sync::Arc;
-use store::identity::{Actor, ConsoleSession, KeyRef, LookupError, Role, RouteGroup, Verdicts};
+use store::identity::{Actor, ConsoleSession, KeyRef, LedgerView, LookupError, Role, RouteGroup};
 
 /// Runs the route if its rule allows the caller.
 pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, request: Request, next: Next) -> Response {
@@ -23,7 +23,7 @@ pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, reques
     let (mut head, body) = request.into_parts();
     let client = head.extensions.get::<Arrival>().and_then(|arrival| arrival.client);
     // The layer around all admin routes has identified the caller already.
-    let known = head.extensions.remove::<Who>();
+    let known = head.extensions.remove::<AdminPrincipal>();
     let is_first_check = known.is_none();
     let who = match known {
         Some(who) => Ok(who),
@@ -45,7 +45,12 @@ pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, reques
     }
 }
 
-async fn authenticate(admin: &Admin, access: &Access, head: &Parts, client: Option<IpAddr>) -> Result<Who, AdminError> {
+async fn authenticate(
+    admin: &Admin,
+    access: &Access,
+    head: &Parts,
+    client: Option<IpAddr>,
+) -> Result<AdminPrincipal, AdminError> {
     let session = head.extensions.get::<ConsoleSession>();
     if session.is_some_and(|session| admin.keys.is_revoked(&session.hash.0, &[])) {
         return Err(AdminError::Unauthorized);
@@ -55,13 +60,13 @@ async fn authenticate(admin: &Admin, access: &Access, head: &Parts, client: Opti
         || head.headers.get(AUTHORIZATION)?.to_str().ok()?.rsplit(' ').next().filter(|_| *access == Access::AnyKey);
     let secret = bearer(&head.headers).or_else(bare).ok_or(AdminError::Unauthorized)?;
     let is_admin_network = admin.allowed_ips.allows(client);
-    let is_admin_key = admin.key.is(secret);
+    let is_admin_key = admin.key.matches(secret);
     if !is_admin_network && matches!(access, Access::Roles(_)) {
         // The response must not reveal whether the secret is valid.
         return Err(address_not_allowed("The admin API", client, "http.admin_allowed_ips"));
     }
     if is_admin_key && is_admin_network {
-        return Ok(Who { role: Role::RootAdmin, actor: Actor::root(), caller: None, key: None });
+        return Ok(AdminPrincipal { role: Role::RootAdmin, actor: Actor::root(), caller: None, key: None });
     }
     let caller = admin.identity.lookup(secret).await.map_err(|error| match error {
         LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
@@ -79,7 +84,7 @@ async fn authenticate(admin: &Admin, access: &Access, head: &Parts, client: Opti
         false => None,
     };
     let actor = Actor::user(&caller.key_name, &caller.key_prefix).with_role(role);
-    Ok(Who { role, actor, caller: Some(caller), key })
+    Ok(AdminPrincipal { role, actor, caller: Some(caller), key })
 }
 
 fn address_not_allowed(what: &str, client: Option<IpAddr>, setting: &str) -> AdminError {
@@ -95,7 +100,7 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Who {
+impl<S: Send + Sync> FromRequestParts<S> for AdminPrincipal {
     type Rejection = AdminError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminError> {

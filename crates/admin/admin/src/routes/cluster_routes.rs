@@ -22,16 +22,16 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         route("post", "/marketplace/account", "Create a marketplace account", post(marketplace::sign_up))
             .body(&[("terms", Text), ("email", Text), ("name", Text), ("id", Text), ("code", Text)])
-            .root()
-            .note("marketplace.account"),
+            .root_only()
+            .audit_as("marketplace.account"),
         route(
             "post",
             "/marketplace/account/key",
             "Rotate the marketplace account's API key",
-            post(marketplace::renew_key),
+            post(marketplace::rotate_key),
         )
-        .root()
-        .note("marketplace.key"),
+        .root_only()
+        .audit_as("marketplace.key"),
         route(
             "put",
             "/marketplace/agreement",
@@ -39,8 +39,8 @@ pub(super) fn routes() -> Vec<Route> {
             put(marketplace::agree),
         )
         .body(&[("buying", Flag), ("selling", Flag), ("terms", Text)])
-        .root()
-        .note("marketplace.agree"),
+        .root_only()
+        .audit_as("marketplace.agree"),
         route(
             "put",
             "/marketplace/access/{scope}",
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<Route> {
             put(marketplace::allow),
         )
         .body(&[("external_suppliers", Texts)])
-        .note("marketplace.allow"),
+        .audit_as("marketplace.allow"),
         route(
             "put",
             "/marketplace/pools/{*pool}",
@@ -62,16 +62,16 @@ pub(super) fn routes() -> Vec<Route> {
             ("share_percent", Whole),
             ("tokens_per_sec", Whole),
         ])
-        .root()
-        .note("marketplace.publish"),
+        .root_only()
+        .audit_as("marketplace.publish"),
         route(
             "delete",
             "/marketplace/pools/{*pool}",
             "Stop offering a model on the marketplace",
             delete(marketplace::unpublish),
         )
-        .root()
-        .note("marketplace.unpublish"),
+        .root_only()
+        .audit_as("marketplace.unpublish"),
         route(
             "get",
             "/marketplace/suppliers/{*model}",
@@ -79,50 +79,50 @@ pub(super) fn routes() -> Vec<Route> {
             get(marketplace::suppliers),
         ),
         route("get", "/marketplace/spend", "Get daily marketplace purchases and sales", get(marketplace::spend))
-            .money(),
+            .for_finance(),
         route("get", "/cluster", "Get the cluster status", get(cluster::status)).query(&[("thorough", Flag)]),
         route("get", "/cluster/backup", "Download a backup of the cluster state from this node", get(cluster::backup))
             .query(&[("whole", Flag)])
-            .root(),
+            .root_only(),
         route("post", "/cluster/members", "Add a node to the cluster as a non-voting member", post(cluster::add))
             .body(&[("id", Whole), ("addr", Text)])
-            .root()
-            .note("cluster.add"),
+            .root_only()
+            .audit_as("cluster.add"),
         route("delete", "/cluster/members/{id}", "Remove a node from the cluster", delete(cluster::remove))
-            .root()
-            .note("cluster.remove"),
+            .root_only()
+            .audit_as("cluster.remove"),
         route(
             "post",
             "/cluster/members/{id}/promote",
             "Promote a non-voting member to a voter",
             post(cluster::promote),
         )
-        .root()
-        .note("cluster.promote"),
+        .root_only()
+        .audit_as("cluster.promote"),
         route("put", "/cluster/members/{id}/drain", "Drain a node before maintenance", put(cluster::drain))
-            .root()
-            .note("cluster.drain"),
+            .root_only()
+            .audit_as("cluster.drain"),
         route("delete", "/cluster/members/{id}/drain", "Return a drained node to service", delete(cluster::undrain))
-            .root()
-            .note("cluster.undrain"),
+            .root_only()
+            .audit_as("cluster.undrain"),
         route(
             "post",
             "/cluster/members/{id}/fence",
             "Immediately release the capacity reserved by a failed node",
             post(cluster::fence),
         )
-        .root()
-        .note("cluster.fence"),
+        .root_only()
+        .audit_as("cluster.fence"),
         route(
             "post",
             "/cluster/upgrade",
             "Finalize an upgrade and enable the new version's features",
             post(cluster::finalize),
         )
-        .root(),
+        .root_only(),
         route("post", "/cluster/leader", "Transfer leadership to another voter", post(cluster::transfer))
             .body(&[("id", Whole)])
-            .root()
-            .note("cluster.transfer"),
+            .root_only()
+            .audit_as("cluster.transfer"),
     ]
 }

@@ -5,10 +5,10 @@
 
 use super::Admin;
 use super::fields::{Fields, version};
-use super::models::done;
-use super::principal::Who;
+use super::models::commit_change;
+use super::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
-use crate::limits::model_limits::{EditPlan, named_keys, with_current_limits};
+use crate::limits::model_limits::{EditPlan, specified_keys, with_current_limits};
 use crate::settings::model_documents::{Edit, ModelEdit};
 use crate::settings::model_edits;
 use crate::settings::model_history::{self, Change};
@@ -19,21 +19,21 @@ use http::{StatusCode, Uri};
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The maximum body size, which is enough for ten thousand models.
 const BODY_MAX: usize = 8 << 20;
 
 /// The key in a model's table that makes the model override the configuration files.
-const OVER_FILE: &str = "over_file";
+const OVERRIDE_KEY: &str = "over_file";
 
 pub(super) async fn export(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
     // The list is opt-in, so that the plain response remains a valid body for `PUT /config`.
-    let lists_keys = Fields::of_query(&uri)?.flag("omitted_keys")?;
+    let lists_keys = Fields::from_query(&uri)?.flag("omitted_keys")?;
     admin.capacity.try_catch_up().await;
-    let configured = admin.app.pools.configured();
+    let configured = admin.app.pools.served_config();
     let added = with_current_limits(admin.settings.models.limits(), &configured.file, &configured.added);
-    let (version, _) = admin.settings.models.standing().await;
+    let (version, _) = admin.settings.models.sync_status().await;
     let models: Map<String, Value> = added.models.iter().map(|(name, model)| (name.clone(), table(model))).collect();
     let aliases: Map<String, Value> =
         configured.added.aliases.iter().map(|(alias, to)| (alias.clone(), to.model.as_str().into())).collect();
@@ -67,26 +67,30 @@ pub(super) async fn history(State(admin): State<Admin>) -> Response {
     let changes = admin.settings.models.history().await;
     let shown = changes.iter().rev().map(|change| {
         let what = differences(&change.before, &change.after);
-        value!({ "version": change.number, "at": moment(change.at_us), "by": change.by, "changes": what })
+        value!({ "version": change.number, "at": rfc3339(change.at_us), "by": change.by, "changes": what })
     });
     json(StatusCode::OK, &value!({ "history": shown.collect::<Vec<_>>() }))
 }
 
 /// Replaces all added models and aliases with those in the request.
-pub(super) async fn apply(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+pub(super) async fn apply(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
-    let mut fields = Fields::of_large_body(body, BODY_MAX).await?;
+    let mut fields = Fields::from_large_body(body, BODY_MAX).await?;
     let version = version(&mut fields, &head.headers)?;
     let models = fields.table("models")?;
     let aliases = fields.table("aliases")?;
     let dry_run = fields.flag("dry_run")?;
-    fields.done()?;
+    fields.finish()?;
     let mut all = AddedModels::default();
     for (name, table) in models.unwrap_or_default() {
         let Value::Object(mut table) = table else {
             return Err(AdminError::invalid("models", format!("The settings of model \"{name}\" must be a table.")));
         };
-        let over_file = table.remove(OVER_FILE).is_some_and(|over| over == true);
+        let over_file = table.remove(OVERRIDE_KEY).is_some_and(|over| over == true);
         all.models.insert(name, AddedModel { over_file, fields: table });
     }
     for (alias, model) in aliases.unwrap_or_default() {
@@ -96,18 +100,22 @@ pub(super) async fn apply(State(admin): State<Admin>, who: Who, request: Request
                 format!("The value of alias \"{alias}\" must be a model name."),
             ));
         };
-        let over_file = admin.app.pools.configured().file.aliases.contains_key(&alias);
+        let over_file = admin.app.pools.served_config().file.aliases.contains_key(&alias);
         all.aliases.insert(alias, AddedAlias { over_file, model });
     }
-    let named = all.models.iter().flat_map(|(name, model)| named_keys(name, &model.fields)).collect();
+    let named = all.models.iter().flat_map(|(name, model)| specified_keys(name, &model.fields)).collect();
     let edit = ModelEdit { edit: model_edits::replace(all)?, named };
-    changed(&admin, who, edit, version, dry_run, ("config.apply", "all")).await
+    apply_edit(&admin, who, edit, version, dry_run, ("config.apply", "all")).await
 }
 
 /// Restores an earlier version by creating a new version with the same contents.
-pub(super) async fn rollback(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
-    let to = fields.whole("to", u64::MAX)?;
+pub(super) async fn rollback(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_body(request.into_body()).await?;
+    let to = fields.unsigned("to", u64::MAX)?;
     let dry_run = fields.flag("dry_run")?;
     let to = to.ok_or_else(|| {
         AdminError::invalid(
@@ -115,11 +123,11 @@ pub(super) async fn rollback(State(admin): State<Admin>, who: Who, request: Requ
             "Specify the version to roll back to. Run `gateway config history` to list the versions.",
         )
     })?;
-    fields.done()?;
+    fields.finish()?;
     let history: Vec<Change> = admin.settings.models.history().await;
     let edit: Edit = Arc::new(move |added, _| {
         let newest = history.last().map_or(0, |change| change.number);
-        let then = if to <= newest { model_history::at(&history, added, to) } else { None };
+        let then = if to <= newest { model_history::models_at_version(&history, added, to) } else { None };
         *added = then.ok_or_else(|| {
             AdminError::invalid(
                 "to",
@@ -131,31 +139,31 @@ pub(super) async fn rollback(State(admin): State<Admin>, who: Who, request: Requ
         })?;
         Ok(())
     });
-    changed(&admin, who, edit.into(), None, dry_run, ("config.rollback", &to.to_string())).await
+    apply_edit(&admin, who, edit.into(), None, dry_run, ("config.rollback", &to.to_string())).await
 }
 
-async fn changed(
+async fn apply_edit(
     admin: &Admin,
-    who: Who,
+    who: AdminPrincipal,
     edit: ModelEdit,
     version: Option<u64>,
     dry_run: bool,
     noted: (&str, &str),
 ) -> Result<Response, AdminError> {
     admin.capacity.try_catch_up().await;
-    let before = admin.app.pools.configured();
+    let before = admin.app.pools.served_config();
     let mut after = before.added.clone();
     (edit.edit)(&mut after, &before)?;
     let limits = admin.settings.models.limits();
     let plan = EditPlan::new(limits, &before.file, &before.added, &after, &edit.named);
     let current = with_current_limits(limits, &before.file, &before.added);
-    let changes = differences(&current, &plan.result(limits, &before.file, &after));
+    let changes = differences(&current, &plan.models_after(limits, &before.file, &after));
     let version = if dry_run {
         admin.settings.models.check(&after)?;
-        admin.settings.models.standing().await.0
+        admin.settings.models.sync_status().await.0
     } else {
         let detail = value!({ "changes": changes.len() });
-        done(admin, who, edit, version, noted, detail).await?
+        commit_change(admin, who, edit, version, noted, detail).await?
     };
     Ok(json(StatusCode::OK, &value!({ "version": version, "dry_run": dry_run, "changes": changes })))
 }
@@ -191,7 +199,7 @@ fn table(model: &AddedModel) -> Value {
     let targets = fields.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten();
     targets.filter_map(Value::as_object_mut).for_each(without_key);
     if model.over_file {
-        fields.insert(OVER_FILE.to_owned(), true.into());
+        fields.insert(OVERRIDE_KEY.to_owned(), true.into());
     }
     redact::json(fields.into())
 }

@@ -10,9 +10,9 @@ use http::StatusCode;
 use serde_json::{Value, json as value};
 
 pub(super) async fn show(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let nodes = database_check::of_all(&admin.app, admin.capacity.leader()).await;
-    let shown = |(node, used): (u64, Option<database_check::Used>)| match used {
-        Some(database_check::Used { id, name }) => value!({ "node": node, "id": id, "name": name }),
+    let nodes = database_check::databases_by_node(&admin.app, admin.capacity.leader()).await;
+    let shown = |(node, used): (u64, Option<database_check::NodeDatabase>)| match used {
+        Some(database_check::NodeDatabase { id, name }) => value!({ "node": node, "id": id, "name": name }),
         None => value!({ "node": node, "id": null, "name": null }),
     };
     let nodes: Vec<Value> = nodes.into_iter().map(shown).collect();

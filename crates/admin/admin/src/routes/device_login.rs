@@ -10,26 +10,26 @@
 use super::Admin;
 use super::fields::Fields;
 use super::own_keys::user_id;
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
-use base::clock::agreed_us;
-use gateway_config::encryption::Sealer;
-use gateway_config::seen_address;
+use base::clock::cluster_wall_us;
+use gateway_config::encryption::Cipher;
+use gateway_config::request_base_url;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::json as value;
 use std::collections::HashMap;
 use store::identity::{KeyHash, StoreError};
 
-const GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";
+const GRANT_TYPE: &str = "urn:ietf:params:oauth:grant-type:device_code";
 /// The lifetime of a device code, in seconds. `INTERVAL_S` is the program's polling interval.
-const CODE_S: u64 = 600;
+const CODE_TTL_S: u64 = 600;
 const INTERVAL_S: u64 = 2;
 /// The alphabet of user codes, whose letters do not form words and are hard to confuse (RFC 8628, 6.1). A code has
 /// twelve letters, because any client can request codes.
-const LETTERS: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
+const CODE_ALPHABET: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const CODE_CHARS: usize = 12;
 
 /// Returns the gateway's URL, or a "not found" error if SSO is not configured.
@@ -39,22 +39,25 @@ fn address(admin: &Admin, headers: &HeaderMap, uri: &Uri) -> Result<String, Admi
             "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the gateway's configuration."
                 .to_owned(),
         )),
-        Some("") => Ok(seen_address(headers, uri.authority().map(Authority::as_str))),
+        Some("") => Ok(request_base_url(headers, uri.authority().map(Authority::as_str))),
         Some(address) => Ok(address.to_owned()),
     }
 }
 
-fn sealer(admin: &Admin) -> Sealer {
-    Sealer::of("devices", &hex::encode(admin.key.0.0))
+fn code_cipher(admin: &Admin) -> Cipher {
+    Cipher::derive("devices", &hex::encode(admin.key.0.0))
 }
 
 /// Derives the code that the user confirms from the program's device code.
 fn user_code(device_code: &str) -> String {
-    let hash = KeyHash::of(device_code);
-    hash.0[..CODE_CHARS].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
+    let hash = KeyHash::from_secret(device_code);
+    hash.0[..CODE_CHARS]
+        .iter()
+        .map(|byte| char::from(CODE_ALPHABET[usize::from(*byte) % CODE_ALPHABET.len()]))
+        .collect()
 }
 
-pub(super) async fn addresses(
+pub(super) async fn server_metadata(
     State(admin): State<Admin>,
     headers: HeaderMap,
     uri: Uri,
@@ -62,21 +65,21 @@ pub(super) async fn addresses(
     let address = address(&admin, &headers, &uri)?;
     let shown = value!({
         "issuer": address, "device_authorization_endpoint": format!("{address}/oauth/device_authorization"),
-        "token_endpoint": format!("{address}/oauth/token"), "grant_types_supported": [GRANT], "response_types_supported": [],
+        "token_endpoint": format!("{address}/oauth/token"), "grant_types_supported": [GRANT_TYPE], "response_types_supported": [],
         "token_endpoint_auth_methods_supported": ["none"],
     });
     Ok(json(StatusCode::OK, &shown))
 }
 
-pub(super) async fn begin(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
+pub(super) async fn start(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
     let address = address(&admin, &headers, &uri)?;
     // Encryption produces a different output each time, so every device code is unique.
-    let device_code = sealer(&admin).seal(&(agreed_us() / 1_000_000 + CODE_S).to_string());
+    let device_code = code_cipher(&admin).encrypt(&(cluster_wall_us() / 1_000_000 + CODE_TTL_S).to_string());
     let code = user_code(&device_code);
     let code = format!("{}-{}-{}", &code[..4], &code[4..8], &code[8..]);
     let shown = value!({
         "device_code": device_code, "user_code": code, "verification_uri": format!("{address}/console/device"),
-        "verification_uri_complete": format!("{address}/console/device?code={code}"), "expires_in": CODE_S, "interval": INTERVAL_S,
+        "verification_uri_complete": format!("{address}/console/device?code={code}"), "expires_in": CODE_TTL_S, "interval": INTERVAL_S,
     });
     Ok(json(StatusCode::OK, &shown))
 }
@@ -86,18 +89,18 @@ pub(super) async fn token(
     axum::Form(form): axum::Form<HashMap<String, String>>,
 ) -> Result<Response, AdminError> {
     let refused = |error: &str| Ok(json(StatusCode::BAD_REQUEST, &value!({ "error": error })));
-    if form.get("grant_type").is_none_or(|grant| grant != GRANT) {
+    if form.get("grant_type").is_none_or(|grant| grant != GRANT_TYPE) {
         return refused("unsupported_grant_type");
     }
     let device_code = form.get("device_code").map_or("", String::as_str);
-    match sealer(&admin).open(device_code).and_then(|until_s| until_s.parse::<u64>().ok()) {
+    match code_cipher(&admin).decrypt(device_code).and_then(|until_s| until_s.parse::<u64>().ok()) {
         None => return refused("invalid_grant"),
-        Some(until_s) if until_s <= agreed_us() / 1_000_000 => return refused("expired_token"),
+        Some(until_s) if until_s <= cluster_wall_us() / 1_000_000 => return refused("expired_token"),
         Some(_) => {}
     }
     match admin.identity.device_secret(&user_code(device_code)).await {
         Ok(Some((secret, ends_at))) => {
-            let expires_in = ends_at.saturating_sub(agreed_us()) / 1_000_000;
+            let expires_in = ends_at.saturating_sub(cluster_wall_us()) / 1_000_000;
             Ok(json(
                 StatusCode::OK,
                 &value!({ "access_token": secret.expose(), "token_type": "Bearer", "expires_in": expires_in }),
@@ -110,11 +113,15 @@ pub(super) async fn token(
 }
 
 /// Approves a device login for a signed-in user. The device login lasts as long as the user's sign-in.
-pub(super) async fn allow(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+pub(super) async fn approve(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let code = fields.text("code")?.unwrap_or_default().to_uppercase().replace(['-', ' '], "");
-    fields.done()?;
-    if code.len() != CODE_CHARS || !code.bytes().all(|letter| LETTERS.contains(&letter)) {
+    fields.finish()?;
+    if code.len() != CODE_CHARS || !code.bytes().all(|letter| CODE_ALPHABET.contains(&letter)) {
         return Err(AdminError::invalid(
             "code",
             "Enter the 12-letter code that `gateway login` or your application shows.",
@@ -122,5 +129,5 @@ pub(super) async fn allow(State(admin): State<Admin>, who: Who, request: Request
     }
     let ends_at = who.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
     admin.identity.allow_device(&code, user_id(&who)?, ends_at).await?;
-    Ok(json(StatusCode::OK, &value!({ "ends_at": store::format::moment(ends_at) })))
+    Ok(json(StatusCode::OK, &value!({ "ends_at": store::format::rfc3339(ends_at) })))
 }

@@ -4,22 +4,22 @@
 //! Admins see all names, a team lead sees the names in the team, and other callers see nothing about anyone else.
 
 use super::fields::Fields;
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use super::{Admin, relative_time};
-use crate::doctor::findings::named;
+use crate::doctor::findings::scope_argument;
 use crate::error::{AdminError, json};
-use crate::format::{self, limit_shown};
-use crate::reports::explain::{Around, Names, Others, Share, Story, sentences};
+use crate::format::{self, limit_json};
+use crate::reports::explain::{Competitors, Names, NearbyStats, RequestHistory, Share, summarize};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 use ledger::model::{Dimension, Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
-use store::format::moment;
-use store::identity::{KeyRef, Size, parse_id};
-use store::usage::decisions::{self, End, Entry, Head, LimitMet, LimitOf};
-use store::usage::{RequestId, calls_of};
+use store::format::rfc3339;
+use store::identity::{KeyRef, ReportSize, parse_id};
+use store::usage::decisions::{self, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner};
+use store::usage::{RequestId, request_attempts};
 
 /// The maximum number of callers that a list shows individually.
 const LINES_MAX: usize = 10;
@@ -30,16 +30,16 @@ enum Viewer {
     Admin,
     Lead([u8; 16]),
     /// A caller who uses their own key.
-    Caller(decisions::Who),
+    Caller(decisions::CallerIds),
 }
 
 impl Viewer {
-    fn sees(self, who: decisions::Who) -> bool {
+    fn can_view(self, who: decisions::CallerIds) -> bool {
         match self {
             Self::Admin => true,
             Self::Lead(team) => who.team == Some(team),
             // End users share a key, and see only their own requests.
-            Self::Caller(own) if own.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_named_person()) => {
+            Self::Caller(own) if own.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user()) => {
                 who.user == own.user
             }
             Self::Caller(own) => who.key == own.key || who.user.is_some() && who.user == own.user,
@@ -47,48 +47,56 @@ impl Viewer {
     }
 }
 
-pub(super) async fn story(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    tell(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), Fields::of_query(request.uri())?).await
+pub(super) async fn explain_any(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    explain_for(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), Fields::from_query(request.uri())?).await
 }
 
-pub(super) async fn own(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+pub(super) async fn explain_own(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
     let (head, _) = request.into_parts();
     let mut caller = who.caller.ok_or(AdminError::Unauthorized)?;
-    if let Some(name) = caller.people_by().and_then(|by| head.headers.get(by)) {
-        let end_user = admin.identity.as_person(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
+    if let Some(name) = caller.end_user_source().and_then(|by| head.headers.get(by)) {
+        let end_user = admin.identity.caller_for_end_user(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
         caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
     }
-    tell(&admin, Viewer::Caller(engine::decisions::who(&caller)), Fields::of_query(&head.uri)?).await
+    explain_for(&admin, Viewer::Caller(engine::decisions::caller_ids(&caller)), Fields::from_query(&head.uri)?).await
 }
 
-async fn tell(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Response, AdminError> {
+async fn explain_for(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Response, AdminError> {
     let id = fields.text("id")?;
     let key = fields.text("key")?;
-    let at = relative_time::moment(admin, &mut fields, "at")?;
-    fields.done()?;
+    let at = relative_time::read_instant(admin, &mut fields, "at")?;
+    fields.finish()?;
     let (story, around) = match id {
         Some(_) if key.is_some() || at.is_some() => {
             return Err(AdminError::invalid("id", "Specify either a request ID, or a key and a time, but not both."));
         }
-        Some(id) => (by_id(admin, viewer, &id).await?, None),
+        Some(id) => (find_by_id(admin, viewer, &id).await?, None),
         None => {
-            let (story, around) = near(admin, viewer, key, at.unwrap_or_else(base::clock::wall_us)).await?;
+            let (story, around) = find_near(admin, viewer, key, at.unwrap_or_else(base::clock::wall_us)).await?;
             (story, Some(around))
         }
     };
-    let others = match story.held_up() {
-        Some(held_up) => Others::of(&admin.identity, &admin.quotas.calendar, held_up).await?,
-        None => Others::default(),
+    let others = match story.limited_attempt() {
+        Some(held_up) => Competitors::find(&admin.identity, &admin.quotas.calendar, held_up).await?,
+        None => Competitors::default(),
     };
-    let mut shown = shown(admin, viewer, &story, &others).await;
-    if let Some(Around { within_us, requests, refused, waited }) = around {
+    let mut shown = to_json(admin, viewer, &story, &others).await;
+    if let Some(NearbyStats { within_us, requests, refused, waited }) = around {
         shown["around"] =
             value!({ "within_s": within_us / 1_000_000, "requests": requests, "refused": refused, "waited": waited });
     }
     Ok(json(StatusCode::OK, &shown))
 }
 
-async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, AdminError> {
+async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<RequestHistory, AdminError> {
     // Accept the ID as copied from a message or from a usage record.
     let digits = typed.trim().to_lowercase();
     let digits = digits.split_once("req_").map_or(&*digits, |(_, digits)| digits);
@@ -101,8 +109,8 @@ async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, Admi
              response header.",
         )
     })?;
-    let found = Story::by_id(&admin.identity, id).await?;
-    if let Some(story) = found.filter(|story| viewer.sees(story.tries[0].0.who)) {
+    let found = RequestHistory::find_by_id(&admin.identity, id).await?;
+    if let Some(story) = found.filter(|story| viewer.can_view(story.tries[0].0.who)) {
         return Ok(story);
     }
     let id = RequestId(id).to_string();
@@ -110,11 +118,11 @@ async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, Admi
         let of = id.clone();
         if !admin
             .identity
-            .report(Size::Page, async move |database| Ok(calls_of(&database, &of).await?))
+            .report(ReportSize::Page, async move |database| Ok(request_attempts(&database, &of).await?))
             .await?
             .is_empty()
         {
-            return Err(unknown(
+            return Err(not_found_error(
                 admin,
                 &format!(
                     "No explanation is stored for request {id}, but you can see its usage with `gateway usage show \
@@ -123,16 +131,21 @@ async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, Admi
             ));
         }
     }
-    Err(unknown(
+    Err(not_found_error(
         admin,
         &format!(
             "Request {id} was not found{}. It may still be running, or it may have been sent to a different gateway",
-            whose(viewer)
+            owner_phrase(viewer)
         ),
     ))
 }
 
-async fn near(admin: &Admin, viewer: Viewer, key: Option<String>, at_us: u64) -> Result<(Story, Around), AdminError> {
+async fn find_near(
+    admin: &Admin,
+    viewer: Viewer,
+    key: Option<String>,
+    at_us: u64,
+) -> Result<(RequestHistory, NearbyStats), AdminError> {
     let key = match (key, viewer) {
         (None, Viewer::Caller(_)) => None,
         (Some(_), Viewer::Caller(_)) => {
@@ -143,25 +156,27 @@ async fn near(admin: &Admin, viewer: Viewer, key: Option<String>, at_us: u64) ->
             ));
         }
         (Some(key), _) => {
-            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id)
+            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::with_name(&key))?.caller.key_id)
         }
         (None, _) => return Err(AdminError::invalid("id", "Specify a request ID, or a key and a time.")),
     };
-    let found =
-        Story::near(&admin.identity, at_us, |who| viewer.sees(who) && (key.is_none() || who.key == key)).await?;
+    let found = RequestHistory::find_near(&admin.identity, at_us, |who| {
+        viewer.can_view(who) && (key.is_none() || who.key == key)
+    })
+    .await?;
     found.ok_or_else(|| {
-        unknown(
+        not_found_error(
             admin,
             &format!(
                 "No matching request was found{} within 15 minutes of {}",
-                whose(viewer),
+                owner_phrase(viewer),
                 base::format::time(at_us)
             ),
         )
     })
 }
 
-fn whose(viewer: Viewer) -> &'static str {
+fn owner_phrase(viewer: Viewer) -> &'static str {
     match viewer {
         Viewer::Admin => "",
         Viewer::Lead(_) => " in your team",
@@ -169,50 +184,52 @@ fn whose(viewer: Viewer) -> &'static str {
     }
 }
 
-fn unknown(admin: &Admin, said: &str) -> AdminError {
-    if let Err(not_yet) = admin.needs_upgrade("request history") {
+fn not_found_error(admin: &Admin, said: &str) -> AdminError {
+    if let Err(not_yet) = admin.require_upgrade("request history") {
         return not_yet;
     }
-    AdminError::Unknown(match admin.app.pools.configured().served.usage.decisions_days {
+    AdminError::Unknown(match admin.app.pools.served_config().served.usage.decisions_days {
         0 => format!("{said}. Request history is turned off, because `usage.decisions_days` is 0."),
         days => format!("{said}. Request history is kept for {}.", format::several(days, "day")),
     })
 }
 
-async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) -> Value {
+async fn to_json(admin: &Admin, viewer: Viewer, story: &RequestHistory, others: &Competitors) -> Value {
     let (first, came) = &story.tries[0];
-    let held_up = story.held_up();
+    let held_up = story.limited_attempt();
     let limit = held_up.and_then(|(head, _)| head.limit.as_deref());
     let is_caller = matches!(viewer, Viewer::Caller(_));
     let listed = [&others.held_by, &others.went_first]
-        .map(|shares| shares.iter().filter(|share| !is_caller && viewer.sees(share.who)).take(LINES_MAX));
+        .map(|shares| shares.iter().filter(|share| !is_caller && viewer.can_view(share.who)).take(LINES_MAX));
     let scopes = listed.iter().cloned().flatten().flat_map(|share| share.who.scopes());
     let names = admin
         .identity
-        .names(&scopes.chain(first.who.scopes()).chain(limit.and_then(LimitMet::scope)).collect::<Vec<_>>())
+        .names(&scopes.chain(first.who.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect::<Vec<_>>())
         .await;
     let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
     let key = name(ScopeKind::Key, first.who.key);
     let zone = relative_time::zone(admin);
     let key = key.or(first.who.key.map(|_| "(deleted)"));
-    let owner = limit.and_then(LimitMet::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
+    let owner = limit.and_then(ReachedLimit::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
     let mut shown = value!({
-        "id": RequestId(came.request).to_string(), "at": moment(came.came_us()), "node": came.node,
-        "sentences": sentences(story, others, &Names { key, owner, zone: &zone }), "outcome": outcome(story.last()),
+        "id": RequestId(came.request).to_string(), "at": rfc3339(came.arrival_us()), "node": came.node,
+        "sentences": summarize(story, others, &Names { key, owner, zone: &zone }), "outcome": outcome(story.last()),
         "key_id": first.who.key.map(hex::encode), "key": key, "user": name(ScopeKind::User, first.who.user),
         "team": name(ScopeKind::Team, first.who.team), "model": first.terms.model.as_deref(), "wait_us": story.wait_us(),
         "equal_refusals": Some(story.equal).filter(|equal| *equal > 0), "is_of_flood": story.is_of_flood,
-        "tries": story.tries.iter().map(try_shown).collect::<Vec<_>>(),
+        "tries": story.tries.iter().map(attempt_json).collect::<Vec<_>>(),
     });
     let Some((limit, (_, entry))) = limit.zip(held_up) else { return shown };
     shown["limit"] = match (&limit.of, limit.scope()) {
-        (LimitOf::Pool(_), _) if is_caller => {
+        (ReachedLimitOwner::Pool(_), _) if is_caller => {
             value!({ "of": first.terms.model.as_deref(), "in_words": "the model was at capacity" })
         }
-        (LimitOf::Pool(label), _) => limit_shown(limit, label),
-        (_, scope) => limit_shown(limit, &scope.map(|scope| named(scope, names.get(&scope))).unwrap_or_default()),
+        (ReachedLimitOwner::Pool(label), _) => limit_json(limit, label),
+        (_, scope) => {
+            limit_json(limit, &scope.map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default())
+        }
     };
-    if let (End::Refused(stood), Dimension::Quota(_)) = (entry.facts.end, limit.dimension()) {
+    if let (AttemptEnd::Refused(stood), Dimension::Quota(_)) = (entry.facts.end, limit.dimension()) {
         (shown["limit"]["used"], shown["limit"]["held"]) = (stood.used.into(), stood.held.into());
     }
     if !is_caller {
@@ -220,7 +237,7 @@ async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) ->
         shown["held_by"] = shares(&others.held_by, &held_by, limit.dimension(), &names);
         shown["went_first"] = shares(&others.went_first, &went_first, limit.dimension(), &names);
         (shown["held_since"], shown["is_partial"]) =
-            (others.since_us.filter(|us| *us > 0).map(moment).into(), others.is_partial.into());
+            (others.since_us.filter(|us| *us > 0).map(rfc3339).into(), others.is_partial.into());
         if limit.dimension() == Dimension::Concurrent {
             // An attempt is recorded only when it completes, so attempts that are still running are unknown.
             shown["holders_unknown"] =
@@ -237,7 +254,8 @@ fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeM
     };
     let whole = all.iter().fold((0, 0), add);
     let of_listed = listed.iter().copied().fold((0, 0), add);
-    let rest = Share { who: decisions::Who::default(), requests: whole.0 - of_listed.0, amount: whole.1 - of_listed.1 };
+    let rest =
+        Share { who: decisions::CallerIds::default(), requests: whole.0 - of_listed.0, amount: whole.1 - of_listed.1 };
     let line = |share: &Share| {
         let name = |kind, id: Option<[u8; 16]>| {
             id.map(|id| names.get(&Scope { kind, id }).cloned().unwrap_or_else(|| hex::encode(id)))
@@ -253,20 +271,20 @@ fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeM
 
 fn outcome((_, entry): &(Head, Entry)) -> &'static str {
     match entry.facts.end {
-        End::Left => "left",
-        End::Unreached => "unreached",
-        End::Refused(_) => "refused",
-        End::Called(call) if call.is_cut => "cut",
-        End::Called(call) if call.http_status >= 400 => "failed",
-        End::Called(_) => "served",
+        AttemptEnd::Left => "left",
+        AttemptEnd::Unreached => "unreached",
+        AttemptEnd::Refused(_) => "refused",
+        AttemptEnd::Called(call) if call.is_cut => "cut",
+        AttemptEnd::Called(call) if call.http_status >= 400 => "failed",
+        AttemptEnd::Called(_) => "served",
     }
 }
 
-fn try_shown(one: &(Head, Entry)) -> Value {
+fn attempt_json(one: &(Head, Entry)) -> Value {
     let (Head { terms, refusal, .. }, Entry { facts, at_us, .. }) = one;
     let amounts = |of: decisions::Amounts| value!({ "tokens": of.tokens, "quota_tokens": of.tokens.saturating_add(of.extra_tokens), "cost_nano_usd": of.cost_nano_usd });
     let mut shown = value!({
-        "at": moment(*at_us), "outcome": outcome(one), "model": terms.model.as_deref(), "pool": terms.pool.as_deref(), "target": terms.target.as_deref(),
+        "at": rfc3339(*at_us), "outcome": outcome(one), "model": terms.model.as_deref(), "pool": terms.pool.as_deref(), "target": terms.target.as_deref(),
         "wait_us": facts.queued_us(), "queue_position": Some(facts.wait.position).filter(|position| *position > 0),
         "price": terms.price.map(|[input, output]| value!({ "input_nano_usd_per_1k": input, "output_nano_usd_per_1k": output })),
     });
@@ -274,7 +292,7 @@ fn try_shown(one: &(Head, Entry)) -> Value {
         (shown["priority"], shown["wait_ms_max"]) = (terms.priority.into(), terms.wait_ms_max.into());
         (shown["counted_prompt_tokens"], shown["reserved"]) = (size.prompt_tokens.into(), amounts(size.reserved));
     }
-    if let End::Called(call) = facts.end {
+    if let AttemptEnd::Called(call) = facts.end {
         (shown["status"], shown["took_us"], shown["charged"]) =
             (call.http_status.into(), call.took_us.into(), amounts(call.charged));
         (shown["prompt_tokens"], shown["completion_tokens"]) =

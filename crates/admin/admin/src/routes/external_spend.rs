@@ -6,7 +6,7 @@
 
 use super::Admin;
 use super::fields::{Fields, day};
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use super::quotas::{adjust_once, find};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -16,15 +16,19 @@ use serde_json::{Value, json as value};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use store::format;
-use store::identity::{KeyHash, LIMIT_MAX, Once, OutsideChange, parse_quota};
-use store::usage::{DayElsewhere, set_days_elsewhere};
+use store::identity::{ExternalChange, IdempotentRequest, KeyHash, LIMIT_MAX, parse_quota};
+use store::usage::{ImportedDay, set_imported_days};
 
 const BODY_MAX: usize = 16 << 20;
 
-pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+pub(super) async fn record_spend(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let rows = fields.objects("rows")?;
-    fields.done()?;
+    fields.finish()?;
     let mut counted = 0;
     let mut without_quota = Vec::new();
     for mut row in rows {
@@ -32,8 +36,8 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
         let scope = row.text("scope")?.ok_or_else(|| missing("scope"))?;
         let quota = row.text("quota")?.ok_or_else(|| missing("quota"))?;
         let period = row.text("period")?.unwrap_or_default();
-        let spent = row.whole("nano_usd", LIMIT_MAX)?.ok_or_else(|| missing("nano_usd"))?;
-        row.done()?;
+        let spent = row.unsigned("nano_usd", LIMIT_MAX)?.ok_or_else(|| missing("nano_usd"))?;
+        row.finish()?;
         let kind = parse_quota("quota", &quota)?;
         let tenant = find(&admin, &scope, Some(&who)).await?;
         if tenant.limits.quota(kind) == 0 {
@@ -41,7 +45,7 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
             continue;
         }
         let place = format!("{} {quota}", format::scope(tenant.scope));
-        let before = admin.identity.spent_elsewhere(&place).await?.filter(|(of, _)| *of == period);
+        let before = admin.identity.external_spend(&place).await?.filter(|(of, _)| *of == period);
         let before = before.map_or(0, |(_, spent)| spent);
         if spent == before {
             continue;
@@ -49,10 +53,14 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
         let delta = i64::try_from(spent).unwrap_or(i64::MAX) - i64::try_from(before).unwrap_or(i64::MAX);
         // This idempotency key detects a request that was interrupted after the ledger was updated, so that it is not
         // counted twice.
-        let once = Once::new("spent elsewhere", &format!("{place} {period} {before}"), spent.to_string().as_bytes());
+        let once = IdempotentRequest::new(
+            "spent elsewhere",
+            &format!("{place} {period} {before}"),
+            spent.to_string().as_bytes(),
+        );
         let limits = tenant.limits.tenant(tenant.scope, tenant.version);
         adjust_once(&admin, &who, &once, limits, kind, delta).await?;
-        admin.identity.note_spent_elsewhere(&place, &period, spent).await?;
+        admin.identity.record_external_spend(&place, &period, spent).await?;
         counted += 1;
     }
     if counted > 0 {
@@ -61,7 +69,7 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
         let target_name = String::new();
         admin
             .identity
-            .note(OutsideChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
+            .record_audit(ExternalChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
             .await;
     }
     let without_quota: Vec<Value> = without_quota.into_iter().map(Value::from).collect();
@@ -69,11 +77,11 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
 }
 
 /// Replaces all imported daily usage from another gateway.
-pub(super) async fn used(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+pub(super) async fn import_usage(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let from = fields.text("from")?;
     let rows = fields.objects("rows")?;
-    fields.done()?;
+    fields.finish()?;
     let from = from.filter(|from| !from.is_empty()).ok_or_else(|| AdminError::invalid("from", "is required"))?;
     let mut read = Vec::with_capacity(rows.len());
     for mut row in rows {
@@ -82,7 +90,7 @@ pub(super) async fn used(State(admin): State<Admin>, request: Request) -> Result
         // Usage by the master key belongs to no API key.
         let is_key = hex::decode_to_slice(&text, &mut hash).is_ok();
         let date = day(&mut row, "day")?.ok_or_else(|| AdminError::invalid("day", "is required"))?;
-        let mut whole = |field| Ok::<u64, AdminError>(row.whole(field, LIMIT_MAX)?.unwrap_or(0));
+        let mut whole = |field| Ok::<u64, AdminError>(row.unsigned(field, LIMIT_MAX)?.unwrap_or(0));
         let calls = [whole("calls")?, whole("failed")?];
         let tokens = [whole("input_tokens")?, whole("output_tokens")?];
         let cost_nano_usd = whole("cost_nano_usd")?;
@@ -90,7 +98,7 @@ pub(super) async fn used(State(admin): State<Admin>, request: Request) -> Result
         let mut key = [0; 16];
         key.copy_from_slice(&unnamed[..16]);
         let since = date - time::Date::from_ordinal_date(1970, 1).map_err(|_| AdminError::Internal)?;
-        let one = DayElsewhere {
+        let one = ImportedDay {
             day: u64::try_from(since.whole_days()).unwrap_or(0),
             key,
             user: None,
@@ -100,11 +108,11 @@ pub(super) async fn used(State(admin): State<Admin>, request: Request) -> Result
             tokens,
             cost_nano_usd,
         };
-        row.done()?;
+        row.finish()?;
         read.push((is_key.then_some(KeyHash(hash)), one));
     }
     let hashes: Vec<KeyHash> = read.iter().filter_map(|(hash, _)| *hash).collect();
-    let known: HashMap<KeyHash, _> = admin.identity.keys_with(&hashes).await?.into_iter().collect();
+    let known: HashMap<KeyHash, _> = admin.identity.keys_by_hash(&hashes).await?.into_iter().collect();
     let mut days = Vec::with_capacity(read.len());
     for (hash, mut one) in read {
         if let Some(key) = hash.and_then(|hash| known.get(&hash)) {
@@ -114,7 +122,7 @@ pub(super) async fn used(State(admin): State<Admin>, request: Request) -> Result
     }
     admin
         .identity
-        .while_up(set_days_elsewhere(admin.identity.database(), &from, &days, admin.calendar()))
+        .while_up(set_imported_days(admin.identity.database(), &from, &days, admin.calendar()))
         .await
         .map_err(store::identity::StoreError::from)?;
     Ok(json(StatusCode::OK, &value!({ "days": days.len() })))

@@ -34,7 +34,7 @@ impl<S: Send + Sync> FromRequestParts<S> for PathName {
 
 /// Returns the version that a change expects, from the `If-Match` header or the `version` field.
 pub(super) fn version(fields: &mut Fields, headers: &HeaderMap) -> Result<Option<u64>, AdminError> {
-    let given = fields.whole("version", LIMIT_MAX)?;
+    let given = fields.unsigned("version", LIMIT_MAX)?;
     let Some(header) = headers.get(IF_MATCH) else { return Ok(given) };
     let text = header.to_str().map(|text| text.trim().trim_matches('"')).unwrap_or_default();
     text.parse()
@@ -96,11 +96,11 @@ fn last_field(bytes: &[u8]) -> Option<String> {
         }
         is_name = depth == 1 && matches!(byte, b'{' | b',') || is_name && byte.is_ascii_whitespace();
     }
-    field.map(|field| shown(&field))
+    field.map(|field| sanitize_name(&field))
 }
 
 /// Sanitizes and truncates a field name so that it is safe to include in an error message.
-fn shown(field: &str) -> String {
+fn sanitize_name(field: &str) -> String {
     field.chars().filter(|c| !c.is_control()).take(64).collect()
 }
 
@@ -109,17 +109,17 @@ pub(super) struct Fields(Map<String, Value>);
 
 impl Fields {
     /// Wraps the fields of a nested object.
-    pub(super) fn of_object(object: Map<String, Value>) -> Self {
+    pub(super) fn from_object(object: Map<String, Value>) -> Self {
         Self(object)
     }
 
     /// Reads a JSON object.
-    pub(super) async fn of_body(body: Body) -> Result<Self, AdminError> {
+    pub(super) async fn from_body(body: Body) -> Result<Self, AdminError> {
         Self::with_bytes(body).await.map(|(fields, _)| fields)
     }
 
     /// Reads a JSON object of at most `most` bytes.
-    pub(super) async fn of_large_body(body: Body, most: usize) -> Result<Self, AdminError> {
+    pub(super) async fn from_large_body(body: Body, most: usize) -> Result<Self, AdminError> {
         Self::read(&read_up_to(body, most).await?)
     }
 
@@ -141,7 +141,7 @@ impl Fields {
     }
 
     /// Reads the query parameters of a URL.
-    pub(super) fn of_query(uri: &Uri) -> Result<Self, AdminError> {
+    pub(super) fn from_query(uri: &Uri) -> Result<Self, AdminError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
             .map_err(|_| AdminError::invalid("query", "The query string is not valid. Check its URL encoding."))?;
         let mut map = Map::new();
@@ -199,7 +199,7 @@ impl Fields {
         let mut change = LimitsChange::default();
         for row in &LIMITS {
             change.set(row.name, self.limit(row.name)?);
-            if let Some(field) = row.in_dollars()
+            if let Some(field) = row.usd_name()
                 && self.has(&field)
             {
                 change.set(row.name, self.dollars(&field)?);
@@ -223,7 +223,7 @@ impl Fields {
     }
 
     /// Reads an optional integer from 0 to `most`.
-    pub(super) fn whole(&mut self, field: &str, most: u64) -> Result<Option<u64>, AdminError> {
+    pub(super) fn unsigned(&mut self, field: &str, most: u64) -> Result<Option<u64>, AdminError> {
         let number = match self.take(field) {
             None => return Ok(None),
             Some(Value::Number(number)) => number.as_u64(),
@@ -236,7 +236,7 @@ impl Fields {
 
     /// Reads an optional limit. Zero means unlimited.
     pub(super) fn limit(&mut self, field: &str) -> Result<Option<u64>, AdminError> {
-        self.whole(field, LIMIT_MAX)
+        self.unsigned(field, LIMIT_MAX)
     }
 
     /// Reads an optional dollar amount and returns it in nano-USD. Zero means no amount.
@@ -254,7 +254,7 @@ impl Fields {
     }
 
     /// Reads an optional boolean.
-    pub(super) fn choice(&mut self, field: &str) -> Result<Option<bool>, AdminError> {
+    pub(super) fn optional_bool(&mut self, field: &str) -> Result<Option<bool>, AdminError> {
         if self.0.get(field).is_none_or(Value::is_null) {
             self.take(field).map_or(Ok(None), |_| Ok(None))
         } else {
@@ -301,10 +301,10 @@ impl Fields {
     }
 
     /// Rejects any remaining field as unknown. Call this after reading all known fields.
-    pub(super) fn done(self) -> Result<(), AdminError> {
+    pub(super) fn finish(self) -> Result<(), AdminError> {
         match self.0.keys().next() {
             None => Ok(()),
-            Some(field) => Err(AdminError::invalid(&shown(field), "is not a known field")),
+            Some(field) => Err(AdminError::invalid(&sanitize_name(field), "is not a known field")),
         }
     }
 

@@ -8,9 +8,9 @@ use crate::error::{AdminError, json};
 use crate::peers::{self, PeerCall};
 use axum::extract::{Request, State};
 use axum::response::Response;
-use engine::screening::counts::{HOUR_US, RuleCount, found};
+use engine::screening::counts::{HOUR_US, RuleCount, counts_by_rule};
 use engine::screening::examples::{EACH, Example};
-use engine::screening::match_report::{FoundBy, found_by};
+use engine::screening::match_report::{MatchGrouping, counts_by_group};
 use firewall::rules::Mode;
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
@@ -18,51 +18,52 @@ use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
-use store::format::moment;
-use store::identity::Size;
+use store::format::rfc3339;
+use store::identity::ReportSize;
 
 /// The default length of the period, in hours.
-const HOURS: u64 = 7 * 24;
+const DEFAULT_HOURS: u64 = 7 * 24;
 /// The maximum time that another node can take to return its examples. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
+    let mut fields = Fields::from_query(request.uri())?;
     let calendar = &admin.quotas.calendar;
     let since = bound(&mut fields, "since", calendar)?;
     let until = bound(&mut fields, "until", calendar)?;
     let by = match fields.text("by")?.as_deref() {
         None => None,
-        Some("key") => Some(FoundBy::Key),
-        Some("team") => Some(FoundBy::Team),
+        Some("key") => Some(MatchGrouping::Key),
+        Some("team") => Some(MatchGrouping::Team),
         Some(_) => return Err(AdminError::invalid("by", "must be `key` or `team`")),
     };
-    fields.done()?;
+    fields.finish()?;
     // Counts are stored per hour, so a partially requested hour is included in full.
     let until = until.map_or_else(base::clock::wall_us, |until| until.wall_us).div_ceil(HOUR_US);
-    let since = since.map_or(until.saturating_sub(HOURS), |since| since.wall_us / HOUR_US);
+    let since = since.map_or(until.saturating_sub(DEFAULT_HOURS), |since| since.wall_us / HOUR_US);
     let (examples, silent) = examples(&admin, since..until, by).await;
     if let Some(by) = by {
-        let found = admin
-            .identity
-            .report(Size::Sum, move |database| async move { Ok(found_by(&database, since..until, by).await?) });
+        let found = admin.identity.report(ReportSize::Sum, move |database| async move {
+            Ok(counts_by_group(&database, since..until, by).await?)
+        });
         let mut rules = Vec::new();
         let mut of: BTreeMap<Option<String>, Vec<RuleCount>> = BTreeMap::new();
         found.await?.into_iter().for_each(|(name, count)| of.entry(name).or_default().push(count));
         for (name, counts) in of {
-            rules.extend(by_rule(counts).into_iter().map(|mut rule| {
+            rules.extend(group_by_rule(counts).into_iter().map(|mut rule| {
                 rule["of"] = name.as_deref().into();
                 rule
             }));
         }
-        let shown = value!({ "since": moment(since * HOUR_US), "until": moment(until * HOUR_US), "rules": rules,
+        let shown = value!({ "since": rfc3339(since * HOUR_US), "until": rfc3339(until * HOUR_US), "rules": rules,
             "examples": examples, "silent_nodes": silent });
         return Ok(json(StatusCode::OK, &shown));
     }
-    let found =
-        admin.identity.report(Size::Sum, move |database| async move { Ok(found(&database, since..until).await?) });
+    let found = admin
+        .identity
+        .report(ReportSize::Sum, move |database| async move { Ok(counts_by_rule(&database, since..until).await?) });
     let shown = value!({
-        "since": moment(since * HOUR_US), "until": moment(until * HOUR_US), "rules": by_rule(found.await?),
+        "since": rfc3339(since * HOUR_US), "until": rfc3339(until * HOUR_US), "rules": group_by_rule(found.await?),
         "examples": examples, "silent_nodes": silent,
     });
     Ok(json(StatusCode::OK, &shown))
@@ -70,11 +71,11 @@ pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Resul
 
 /// Returns the latest examples from all nodes for each rule, grouped by key or team if `by` is set. Also returns the
 /// nodes that did not respond.
-async fn examples(admin: &Admin, hours: Range<u64>, by: Option<FoundBy>) -> (Vec<Value>, Vec<u64>) {
+async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -> (Vec<Value>, Vec<u64>) {
     let mut all = admin.app.firewall.examples.all();
     let mut silent = Vec::new();
     for (node, said) in
-        peers::ask::<Vec<Example>>(admin.capacity.leader(), PeerCall::GuardrailExamples, ANSWER_WITHIN).await
+        peers::query_all::<Vec<Example>>(admin.capacity.leader(), PeerCall::GuardrailExamples, PEER_TIMEOUT).await
     {
         silent.extend(said.is_none().then_some(node));
         all.extend(said.into_iter().flatten());
@@ -85,7 +86,7 @@ async fn examples(admin: &Admin, hours: Range<u64>, by: Option<FoundBy>) -> (Vec
     let team = |example: &Example| example.team.map(|id| Scope { kind: ScopeKind::Team, id });
     let mut groups: BTreeMap<_, Vec<&Example>> = BTreeMap::new();
     for example in &all {
-        let of = by.and_then(|by| if by == FoundBy::Key { key(example) } else { team(example) });
+        let of = by.and_then(|by| if by == MatchGrouping::Key { key(example) } else { team(example) });
         let group = groups.entry((of, &example.rule)).or_default();
         if group.len() < EACH && group.iter().all(|other| other.text != example.text) {
             group.push(example);
@@ -98,12 +99,12 @@ async fn examples(admin: &Admin, hours: Range<u64>, by: Option<FoundBy>) -> (Vec
     let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
     let name = |scope: Option<Scope>| scope.and_then(|scope| names.get(&scope));
     let shown = shown.into_iter().map(|one| {
-        value!({ "rule": one.rule, "key": name(key(one)), "team": name(team(one)), "text": one.text, "at": moment(one.at_us) })
+        value!({ "rule": one.rule, "key": name(key(one)), "team": name(team(one)), "text": one.text, "at": rfc3339(one.at_us) })
     });
     (shown.collect(), silent)
 }
 
-fn by_rule(found: Vec<RuleCount>) -> Vec<Value> {
+fn group_by_rule(found: Vec<RuleCount>) -> Vec<Value> {
     let mut rules: BTreeMap<String, Value> = BTreeMap::new();
     for RuleCount { rule, mode, requests, found } in found {
         let shown = rules.entry(rule).or_insert_with_key(|rule| {

@@ -1,39 +1,40 @@
 //! Usage as a cost and usage file in the FOCUS 1.2 format.
 
 use super::Admin;
-use super::usage_report::no_report;
+use super::usage_report::to_store_error;
 use crate::reports::csv_writer::{Cell, CsvWriter};
 use dialects::endpoints::Unit;
-use engine::price_lookup::first_price;
+use engine::price_lookup::first_target_price;
 use gateway_config::calendar::Calendar;
 use jiff::ToSpan;
 use jiff::civil::Date;
 use serde_json::json;
 use std::collections::HashMap;
-use store::identity::{Size, StoreError};
-use store::usage::{Only, Period, ReportRow, usage_charges};
+use store::identity::{ReportSize, StoreError};
+use store::usage::{Period, ReportFilter, ReportRow, usage_charges};
 
 /// The mandatory and recommended columns, and the optional ones that the gateway can fill.
 ///
 /// Source: FinOps Open Cost and Usage Specification 1.2, "Columns"; units as in "Unit Format".
-const HEAD: &str = "BilledCost,BillingAccountId,BillingAccountName,BillingCurrency,BillingPeriodEnd,BillingPeriodStart,ChargeCategory,\
+const CSV_HEADER: &str = "BilledCost,BillingAccountId,BillingAccountName,BillingCurrency,BillingPeriodEnd,BillingPeriodStart,ChargeCategory,\
                     ChargeClass,ChargeDescription,ChargeFrequency,ChargePeriodEnd,ChargePeriodStart,ConsumedQuantity,ConsumedUnit,\
                     ContractedCost,EffectiveCost,InvoiceIssuerName,ListCost,PricingQuantity,PricingUnit,ProviderName,PublisherName,\
                     ResourceId,ResourceName,ResourceType,ServiceCategory,ServiceName,ServiceSubcategory,SkuId,SkuPriceId,SubAccountId,\
                     SubAccountName,SubAccountType,Tags,InvoiceId";
 
 /// Returns the file for a period, with one row for each day, team, key, model, target and tag.
-pub(super) async fn export(admin: &Admin, only: Only, period: Period) -> Result<String, StoreError> {
+pub(super) async fn export(admin: &Admin, only: ReportFilter, period: Period) -> Result<String, StoreError> {
     let calendar = admin.quotas.calendar.clone();
-    let rows = admin.identity.report(Size::Sum, move |database| async move {
-        usage_charges(&database, &only, period, &calendar).await.map_err(no_report)
+    let rows = admin.identity.report(ReportSize::Sum, move |database| async move {
+        usage_charges(&database, &only, period, &calendar).await.map_err(to_store_error)
     });
     let rows = rows.await?;
     let cluster = admin.capacity.leader().group().cluster_id().map(hex::encode).unwrap_or_default();
     let is_priced_by_tokens = |model: &str, unit: Unit| {
-        let served = admin.app.pools.find(model).and_then(|found| first_price(&*admin.app.prices, model, &found));
-        let price = served.or_else(|| admin.app.prices.of(model));
-        price.is_some_and(|price| price.goes_by_tokens() && !price.goes_by(unit))
+        let served =
+            admin.app.pools.find(model).and_then(|found| first_target_price(&*admin.app.prices, model, &found));
+        let price = served.or_else(|| admin.app.prices.get(model));
+        price.is_some_and(|price| price.has_token_price() && !price.has_unit_price(unit))
     };
     Ok(as_csv(&rows, &admin.quotas.calendar, &cluster, is_priced_by_tokens))
 }
@@ -44,7 +45,7 @@ fn as_csv(
     cluster: &str,
     is_priced_by_tokens: impl Fn(&str, Unit) -> bool,
 ) -> String {
-    let mut csv = CsvWriter::new(Some(HEAD));
+    let mut csv = CsvWriter::new(Some(CSV_HEADER));
     let mut periods: HashMap<&str, [String; 4]> = HashMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
         let [day, team, key, model, provider, tag] = &row.of[..] else { continue };
@@ -53,7 +54,7 @@ fn as_csv(
         let cost = decimal(row.sum.cost_nano_usd.into(), 9);
         let tags = if tag.is_empty() { "{}".to_owned() } else { json!({ "tag": tag }).to_string() };
         let calls = row.sum.calls;
-        let corrected = model.rsplit_once(store::usage::CORRECTION_OF).filter(|_| calls == 0);
+        let corrected = model.rsplit_once(store::usage::CORRECTION_LABEL).filter(|_| calls == 0);
         let description = if corrected.is_some() { model.clone() } else { format!("{calls} calls to {model}") };
         let model = corrected.map_or(model.as_str(), |(model, _)| model);
         let tokens = (Unit::Token, row.sum.charged_tokens);
@@ -111,7 +112,7 @@ fn bounds(day: &str, calendar: &Calendar) -> [String; 4] {
     let month_end = month.and_then(|month| month.checked_add(1.month()).ok());
     [day, day.and_then(|day| day.tomorrow().ok()), month, month_end].map(|date| {
         let wall_us = date.and_then(|date| calendar.wall_us(date.at(0, 0, 0, 0)));
-        wall_us.map(store::format::moment).unwrap_or_default()
+        wall_us.map(store::format::rfc3339).unwrap_or_default()
     })
 }
 
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_teams_daily_usage_is_a_charge_in_its_billing_month() {
-        let text = as_csv(&[row()], &Calendar::of("Europe/Berlin").unwrap(), "c1", |_, _| true);
+        let text = as_csv(&[row()], &Calendar::for_zone("Europe/Berlin").unwrap(), "c1", |_, _| true);
         let (head, line) = text.trim_end().split_once('\n').unwrap();
         assert_eq!(head.split(',').count(), 35);
         let start = "15E-4,c1,Tokligence Gateway,USD,2026-12-31T23:00:00Z,2026-11-30T23:00:00Z,Usage,,2 calls to gpt-5,Usage-Based,\

@@ -3,7 +3,7 @@
 use super::Admin;
 use super::fields::Fields;
 use crate::error::{AdminError, json};
-use crate::reports::reconcile::{self, BillLine, read_name};
+use crate::reports::reconcile::{self, InvoiceLine, parse_item_name};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use gateway_config::calendar::Calendar;
@@ -12,7 +12,7 @@ use jiff::ToSpan;
 use jiff::civil::Date;
 use serde_json::json as value;
 use std::collections::{BTreeMap, BTreeSet};
-use store::identity::Size;
+use store::identity::ReportSize;
 use store::usage::provider_day;
 
 const BODY_MAX: usize = 32 << 20;
@@ -26,17 +26,17 @@ const VENDORS: [(&str, &str, &str); 3] = [
 ];
 
 pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let vendor = fields.text("vendor")?;
     let providers = fields.texts("providers")?;
     let zone = fields.text("time_zone")?;
-    let days = by_day(fields.objects("lines")?)?;
-    fields.done()?;
+    let days = group_by_day(fields.objects("lines")?)?;
+    fields.finish()?;
     let known = VENDORS.into_iter().find(|(name, ..)| vendor.as_deref() == Some(name));
     let (_, host, own_zone) =
         known.ok_or_else(|| AdminError::invalid("vendor", "must be `openai`, `anthropic` or `google`"))?;
     let zone = zone.unwrap_or_else(|| own_zone.to_owned());
-    let calendar = Calendar::of(&zone).map_err(|why| AdminError::invalid("time_zone", why))?;
+    let calendar = Calendar::for_zone(&zone).map_err(|why| AdminError::invalid("time_zone", why))?;
     let span = days
         .keys()
         .next()
@@ -45,8 +45,8 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
     let (first, last) = span.ok_or_else(|| {
         AdminError::invalid("lines", format!("The invoice must cover between 1 and {DAYS_MAX} days."))
     })?;
-    let providers = if providers.is_empty() { targets_at(&admin, host) } else { providers };
-    let billed: BTreeSet<String> = days.values().flatten().map(|line| read_name(&line.item).0).collect();
+    let providers = if providers.is_empty() { targets_on_host(&admin, host) } else { providers };
+    let billed: BTreeSet<String> = days.values().flatten().map(|line| parse_item_name(&line.item).0).collect();
     let mut rows = Vec::new();
     let mut called = BTreeSet::new();
     let mut sums = [0i64; 2];
@@ -54,13 +54,13 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
         let span = [day, day.saturating_add(1.day())].map(|day| calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0));
         let mut calls = admin
             .identity
-            .report(Size::Sum, move |database| async move { Ok(provider_day(&database, span).await?) })
+            .report(ReportSize::Sum, move |database| async move { Ok(provider_day(&database, span).await?) })
             .await?;
-        calls.iter_mut().for_each(|call| call.model = name_there(&admin, &call.model, &call.provider));
+        calls.iter_mut().for_each(|call| call.model = upstream_name(&admin, &call.model, &call.provider));
         // Behind a proxy, the host does not identify a target's provider, so match on the billed models instead.
         calls.retain(|call| {
             if providers.is_empty() {
-                billed.contains(&read_name(&call.model).0)
+                billed.contains(&parse_item_name(&call.model).0)
             } else {
                 providers.contains(&call.provider)
             }
@@ -80,34 +80,34 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
     Ok(json(StatusCode::OK, &shown))
 }
 
-fn by_day(lines: Vec<Fields>) -> Result<BTreeMap<Date, Vec<BillLine>>, AdminError> {
-    let mut days: BTreeMap<Date, Vec<BillLine>> = BTreeMap::new();
+fn group_by_day(lines: Vec<Fields>) -> Result<BTreeMap<Date, Vec<InvoiceLine>>, AdminError> {
+    let mut days: BTreeMap<Date, Vec<InvoiceLine>> = BTreeMap::new();
     for mut line in lines {
         let day = line.text("day")?.and_then(|day| day.parse().ok());
         days.entry(day.ok_or_else(|| AdminError::invalid("day", "must be a date, e.g. 2026-11-23"))?)
             .or_default()
-            .push(BillLine {
+            .push(InvoiceLine {
                 item: line.text("item")?.unwrap_or_default(),
                 cost_nano_usd: line.signed("cost_nano_usd")?,
                 tokens: line.limit("tokens")?,
                 rounded: line.limit("rounded")?.unwrap_or(0),
             });
-        line.done()?;
+        line.finish()?;
     }
     Ok(days)
 }
 
 /// Returns the names of the targets whose host ends with `host`.
-fn targets_at(admin: &Admin, host: &str) -> Vec<String> {
-    let configured = admin.app.pools.configured();
+fn targets_on_host(admin: &Admin, host: &str) -> Vec<String> {
+    let configured = admin.app.pools.served_config();
     let targets = configured.served.pools().flat_map(|(label, pool)| pool.targets(label));
     let is_there = |url: &str| url.split('/').nth(2).is_some_and(|own| own.ends_with(host));
     targets.filter(|target| is_there(&target.base_url)).map(|target| target.name.clone()).collect()
 }
 
 /// Returns the upstream name that a target currently uses for a model.
-fn name_there(admin: &Admin, model: &str, provider: &str) -> String {
+fn upstream_name(admin: &Admin, model: &str, provider: &str) -> String {
     let Some(found) = admin.app.pools.find(model) else { return model.to_owned() };
     let target = found.pool.targets.iter().find(|target| *target.name == *provider);
-    target.map_or_else(|| found.model.clone(), |target| target.model_named(&found.model)).to_string()
+    target.map_or_else(|| found.model.clone(), |target| target.upstream_model(&found.model)).to_string()
 }

@@ -1,7 +1,7 @@
 //! Records where a key's rights come from when an actor creates, changes or rotates the key (decision 0052).
 
 use super::Admin;
-use super::principal::{Action, Who};
+use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use ledger::model::Priority;
 use store::identity::{Delegation, Key, KeyChange, KeyRef, Role, RouteGroup};
@@ -12,7 +12,7 @@ pub(super) fn sets_priority(change: &KeyChange) -> bool {
 }
 
 /// Returns the delegation of a new key. An inherited priority comes from the team's member priority, and is not a grant.
-pub(super) fn for_new_key(admin: &Admin, who: &Who, inherits_priority: bool) -> Delegation {
+pub(super) fn for_new_key(admin: &Admin, who: &AdminPrincipal, inherits_priority: bool) -> Delegation {
     let default_priority = Priority(admin.default_priority);
     let fallback_priority = inherits_priority.then_some(default_priority);
     let delegation = Delegation { creator: Some(who.role), fallback_priority, ..Delegation::default() };
@@ -20,7 +20,12 @@ pub(super) fn for_new_key(admin: &Admin, who: &Who, inherits_priority: bool) -> 
 }
 
 /// Adds the key's new delegation to a change.
-pub(super) fn for_change(admin: &Admin, who: &Who, key: &Key, change: &mut KeyChange) -> Result<(), AdminError> {
+pub(super) fn for_change(
+    admin: &Admin,
+    who: &AdminPrincipal,
+    key: &Key,
+    change: &mut KeyChange,
+) -> Result<(), AdminError> {
     let default_priority = Priority(admin.default_priority);
     let mut delegation = key.delegation;
     let is_admin = who.role.is_admin();
@@ -61,7 +66,7 @@ pub(super) fn for_change(admin: &Admin, who: &Who, key: &Key, change: &mut KeyCh
 /// Restricts a key before its new secret is returned. `team` is the team that the key must stay in.
 pub(super) async fn restrict(
     admin: &Admin,
-    who: &Who,
+    who: &AdminPrincipal,
     key: &Key,
     delegation: Delegation,
     team: Option<[u8; 16]>,

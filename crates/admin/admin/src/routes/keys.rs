@@ -2,22 +2,22 @@
 //! one response.
 
 use super::fields::{Fields, PathName, day, version};
-use super::owners::{self, team_id, team_of, user_id};
-use super::principal::{Action, Who};
+use super::owners::{self, effective_team, team_id, user_id};
+use super::principal::{Action, AdminPrincipal};
 use super::time_rules;
 use super::{Admin, key_grants, member_keys, permissions, quotas};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use gateway_config::calendar::Calendar;
 use http::StatusCode;
 use ledger::model::{Credential, Priority, Scope, ScopeKind};
 use serde::Serialize;
-use store::format::moment;
+use store::format::rfc3339;
 use store::identity::{
-    Key, KeyChange, KeyHash, KeyRef, Limits, ListPage, NewKey, Once, OwnerRef, PAGE, Role, RouteGroup, Scopes,
-    StoreError, Tier, parse_id,
+    IdempotentRequest, Key, KeyChange, KeyHash, KeyRef, Limits, ListPage, NewKey, OwnerRef, PAGE_SIZE, Role,
+    RouteGroup, Scopes, StoreError, Tier, parse_id,
 };
 use store::usage::last_used;
 
@@ -116,15 +116,15 @@ impl From<&Key> for KeyView {
             models: caller.models.iter().map(str::to_owned).collect(),
             tag: key.tag.clone(),
             version: key.version,
-            previous_until: key.previous_until.filter(|until| *until > agreed_us()).map(moment),
-            created_at: moment(key.created_at),
-            expires_at: caller.expires_at.map(moment),
-            revoked_at: key.revoked_at.map(moment),
-            suspended_at: key.suspended_at.map(moment),
+            previous_until: key.previous_until.filter(|until| *until > cluster_wall_us()).map(rfc3339),
+            created_at: rfc3339(key.created_at),
+            expires_at: caller.expires_at.map(rfc3339),
+            revoked_at: key.revoked_at.map(rfc3339),
+            suspended_at: key.suspended_at.map(rfc3339),
             last_used_on: None,
             profile: key.profile.clone(),
             origin: key.source.as_ref().map(|source| source.origin.clone()),
-            people_by: caller.people_by().map(str::to_owned),
+            people_by: caller.end_user_source().map(str::to_owned),
             people_profile: key.people_profile.clone(),
             allowed_ips: key.allowed_ips.to_strings(),
             created_by_role: key.delegation.creator.map(Role::as_str),
@@ -136,51 +136,55 @@ impl From<&Key> for KeyView {
 
 /// The response for a new key or a new secret. This is the only response that contains the plaintext key.
 #[derive(Serialize)]
-pub(super) struct Created<'a> {
+pub(super) struct CreatedKeyView<'a> {
     pub(super) key: &'a str,
     #[serde(flatten)]
     pub(super) view: KeyView,
 }
 
-pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+pub(super) async fn create(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let (mut fields, bytes) = Fields::with_bytes(body).await?;
-    let once = who.once(&head.headers, "keys", &bytes)?;
-    if let Some(answer) = done(&admin, once.as_ref()).await? {
+    let once = who.idempotency_token(&head.headers, "keys", &bytes)?;
+    if let Some(answer) = replay_response(&admin, once.as_ref()).await? {
         return Ok(answer);
     }
     let mut new = NewKey::named(&fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?);
-    let mut change = change(&admin, &who, None, &mut fields).await?;
-    fields.done()?;
+    let mut change = read_change(&admin, &who, None, &mut fields).await?;
+    fields.finish()?;
     if let Some(own) = who.team()? {
         // A lead's key stays in her team, whichever teams its user has or joins.
         change.team = Some(Some(own));
     }
-    let team = team_of(&admin, change.team.flatten(), change.user.flatten()).await?;
+    let team = effective_team(&admin, change.team.flatten(), change.user.flatten()).await?;
     let has_team_priority = team.as_ref().is_some_and(|team| team.members.priority.is_some());
     new.delegation = key_grants::for_new_key(&admin, &who, has_team_priority && !key_grants::sets_priority(&change));
     if let Some(team) = team {
-        member_keys::given(&mut change, &team.members);
+        member_keys::apply_defaults(&mut change, &team.members);
         if who.team()?.is_some() {
-            member_keys::within(&admin, &team, &change)?;
+            member_keys::check_team_bounds(&admin, &team, &change)?;
         }
     }
-    let mut notes = notes(&admin, change.models.as_deref());
+    let mut notes = model_warnings(&admin, change.models.as_deref());
     (new.user, new.team) = (change.user.flatten(), change.team.flatten());
-    fill(&admin, &mut new, change);
+    apply_settings(&admin, &mut new, change);
     let (key, secret) = admin.identity.create_key(&new, once.as_ref(), &who.actor).await?;
     notes.extend(super::unpriced::note_for_key(&admin, &key.caller));
     let view = KeyView { notes, ..KeyView::from(&key) };
-    Ok(json(StatusCode::CREATED, &Created { key: secret.expose(), view }))
+    Ok(json(StatusCode::CREATED, &CreatedKeyView { key: secret.expose(), view }))
 }
 
 /// Copies the requested settings to a new key, except for its owner.
-pub(super) fn fill(admin: &Admin, new: &mut NewKey, change: KeyChange) {
+pub(super) fn apply_settings(admin: &Admin, new: &mut NewKey, change: KeyChange) {
     new.tier = change.tier.unwrap_or(new.tier);
     // An explicit priority overrides the tier's priority. An explicitly chosen tier overrides the configured default.
     let default = change.tier.is_none().then_some(Priority(admin.default_priority));
     (new.priority, new.ceiling) = (change.priority.or(default), change.ceiling);
-    new.limits = change.limits.over(new.limits);
+    new.limits = change.limits.apply_to(new.limits);
     new.scopes = change.scopes.unwrap_or_default();
     new.models = change.models.unwrap_or_default();
     new.tag = change.tag.unwrap_or_default();
@@ -189,71 +193,75 @@ pub(super) fn fill(admin: &Admin, new: &mut NewKey, change: KeyChange) {
     new.people_by = change.people_by.unwrap_or_default();
     new.people_profile = change.people_profile.unwrap_or_default();
     new.allowed_ips = change.allowed_ips.unwrap_or_default();
-    new.suspended_at = change.suspended.unwrap_or(false).then(agreed_us);
+    new.suspended_at = change.suspended.unwrap_or(false).then(cluster_wall_us);
 }
 
 /// Returns the response for a repeated idempotent request, if the request has already completed.
 ///
 /// Only the first response contained the plaintext key. A client that lost that response must rotate the key.
-pub(super) async fn done(admin: &Admin, once: Option<&Once>) -> Result<Option<Response>, AdminError> {
+pub(super) async fn replay_response(
+    admin: &Admin,
+    once: Option<&IdempotentRequest>,
+) -> Result<Option<Response>, AdminError> {
     let Some(once) = once else { return Ok(None) };
-    let Some(id) = admin.identity.done(once).await? else { return Ok(None) };
-    let key = admin.identity.key(&KeyRef::parse(&id)?).await.map_err(AdminError::naming(&id))?;
+    let Some(id) = admin.identity.find_completed(once).await? else { return Ok(None) };
+    let key = admin.identity.key(&KeyRef::parse(&id)?).await.map_err(AdminError::with_name(&id))?;
     Ok(Some(json(StatusCode::OK, &KeyView::from(&key))))
 }
 
 pub(super) async fn update(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
-    let mut fields = Fields::of_body(body).await?;
-    let now = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
+    let mut fields = Fields::from_body(body).await?;
+    let now = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::with_name(&which))?;
     permissions::change_key(&admin, &who, &now).await?;
     let name = fields.text("name")?;
     let version = version(&mut fields, &head.headers)?;
     let keep = fields.flag("keep")?;
-    let mut change = KeyChange { name, version, ..change(&admin, &who, Some(&now), &mut fields).await? };
-    fields.done()?;
-    if now.is_of_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
+    let mut change = KeyChange { name, version, ..read_change(&admin, &who, Some(&now), &mut fields).await? };
+    fields.finish()?;
+    if now.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
         return Err(AdminError::invalid(
             "id",
             "This key belongs to an SSO session, so you cannot change its user or its expiration time.",
         ));
     }
     if let Some(own) = who.team()? {
-        if now.is_of_sign_in() && change.team.is_some() {
-            who.root("Only an admin can change the team of a sign-in key.")?;
+        if now.is_sign_in() && change.team.is_some() {
+            who.require_root("Only an admin can change the team of a sign-in key.")?;
         }
-        let team = team_of(&admin, Some(own), None).await?;
-        team.map_or(Ok(()), |team| member_keys::within(&admin, &team, &change))?;
+        let team = effective_team(&admin, Some(own), None).await?;
+        team.map_or(Ok(()), |team| member_keys::check_team_bounds(&admin, &team, &change))?;
     }
     time_rules::check_keep(&who, keep)?;
-    let mut notes = notes(&admin, change.models.as_deref());
+    let mut notes = model_warnings(&admin, change.models.as_deref());
     let id = now.caller.key_id;
     let sets_priority = change.priority.is_some() || change.tier.is_some();
     key_grants::for_change(&admin, &who, &now, &mut change)?;
     let key = admin.identity.update_key(&KeyRef::Id(id), &change, &who.actor).await?;
-    time_rules::hold(&admin, Scope { kind: ScopeKind::Key, id }, &change.limits, sets_priority, keep, &who).await?;
+    time_rules::pin_limits(&admin, Scope { kind: ScopeKind::Key, id }, &change.limits, sets_priority, keep, &who)
+        .await?;
     notes.extend(super::unpriced::note_for_key(&admin, &key.caller));
     Ok(json(StatusCode::OK, &KeyView { notes, ..KeyView::from(&key) }))
 }
 
 pub(super) async fn rotate(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
     let rotation = Rotation::read(&who, &which, request).await?;
-    if let Some(response) = done(&admin, rotation.once.as_ref()).await? {
+    if let Some(response) = replay_response(&admin, rotation.once.as_ref()).await? {
         return Ok(response);
     }
-    let now = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
+    let now = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::with_name(&which))?;
     permissions::change_key(&admin, &who, &now).await?;
-    if now.is_of_sign_in() {
+    if now.is_sign_in() {
         return Err(AdminError::invalid(
             "id",
             "This key belongs to an SSO session and cannot be rotated. Revoke it to sign the user out everywhere.",
@@ -268,17 +276,17 @@ pub(super) async fn rotate(
 
 /// A request to rotate a key.
 pub(super) struct Rotation {
-    pub(super) once: Option<Once>,
+    pub(super) once: Option<IdempotentRequest>,
     overlap_s: u64,
 }
 
 impl Rotation {
-    pub(super) async fn read(who: &Who, which: &str, request: Request) -> Result<Self, AdminError> {
+    pub(super) async fn read(who: &AdminPrincipal, which: &str, request: Request) -> Result<Self, AdminError> {
         let (head, body) = request.into_parts();
         let (mut fields, bytes) = Fields::with_bytes(body).await?;
-        let once = who.once(&head.headers, &format!("rotate {which}"), &bytes)?;
-        let overlap_s = fields.whole("overlap_s", OVERLAP_S_MAX)?.unwrap_or(OVERLAP_S);
-        fields.done()?;
+        let once = who.idempotency_token(&head.headers, &format!("rotate {which}"), &bytes)?;
+        let overlap_s = fields.unsigned("overlap_s", OVERLAP_S_MAX)?.unwrap_or(OVERLAP_S);
+        fields.finish()?;
         Ok(Self { once, overlap_s })
     }
 }
@@ -286,11 +294,11 @@ impl Rotation {
 /// Gives a key a new secret. The caller has authorized this.
 pub(super) async fn rotate_secret(
     admin: &Admin,
-    who: &Who,
+    who: &AdminPrincipal,
     now: &Key,
     Rotation { once, overlap_s }: Rotation,
 ) -> Result<Response, AdminError> {
-    let until = agreed_us() + overlap_s * 1_000_000;
+    let until = cluster_wall_us() + overlap_s * 1_000_000;
     let id = KeyRef::Id(now.caller.key_id);
     let before = if overlap_s == 0 { admin.identity.secrets(&id).await?.1 } else { Vec::new() };
     let (key, secret) = admin.identity.rotate_key(&id, until, once.as_ref(), &who.actor).await?;
@@ -304,44 +312,48 @@ pub(super) async fn rotate_secret(
         }
         admin.identity.drop_revoked();
     }
-    Ok(json(StatusCode::OK, &Created { key: secret.expose(), view: KeyView::from(&key) }))
+    Ok(json(StatusCode::OK, &CreatedKeyView { key: secret.expose(), view: KeyView::from(&key) }))
 }
 
-pub(super) async fn list(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
+pub(super) async fn list(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_query(request.uri())?;
     let revoked = fields.flag("revoked")?;
     let after = fields.text("after")?;
     let part = fields.text("find")?.unwrap_or_default();
     let used = fields.flag("used")?;
-    fields.done()?;
+    fields.finish()?;
     let unknown = || AdminError::invalid("after", "must be an API key ID");
     let after = after.map(|text| parse_id(&text).ok_or_else(unknown)).transpose()?;
     let keys = admin.identity.list_keys(revoked, ListPage { after, part, team: who.team()?, user: None }).await?;
     let fullest = |key: &Key| {
         let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
-        quotas::fullest(&admin, &key.limits.tenant(scope, key.version), &key.model_quotas)
+        quotas::most_used_quota(&admin, &key.limits.tenant(scope, key.version), &key.model_quotas)
     };
     let shown = |key| KeyView { fullest_quota: used.then(|| fullest(key)).flatten(), ..KeyView::from(key) };
     let mut keys: Vec<KeyView> = keys.iter().map(shown).collect();
-    note_use(&admin, &mut keys).await;
-    let next = if keys.len() == PAGE as usize { keys.last().map(|key| key.id.clone()) } else { None };
+    fill_last_used(&admin, &mut keys).await;
+    let next = if keys.len() == PAGE_SIZE as usize { keys.last().map(|key| key.id.clone()) } else { None };
     Ok(json(StatusCode::OK, &serde_json::json!({ "keys": keys, "next": next })))
 }
 
 pub(super) async fn show(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
-    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
-    who.sees(key.caller.team)?;
+    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::with_name(&which))?;
+    who.require_view(key.caller.team)?;
     let mut shown = [KeyView::from(&key)];
-    note_use(&admin, &mut shown).await;
+    fill_last_used(&admin, &mut shown).await;
     Ok(json(StatusCode::OK, &shown[0]))
 }
 
 /// Fills in the day on which each key was last used, if the database is available.
-async fn note_use(admin: &Admin, keys: &mut [KeyView]) {
+async fn fill_last_used(admin: &Admin, keys: &mut [KeyView]) {
     let ids: Vec<[u8; 16]> = keys.iter().filter_map(|key| parse_id(&key.id)).collect();
     let Ok(times) = admin.identity.while_up(last_used(admin.identity.database(), &ids)).await else { return };
     for key in keys {
@@ -352,7 +364,7 @@ async fn note_use(admin: &Admin, keys: &mut [KeyView]) {
 
 pub(super) async fn revoke(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(name): PathName,
 ) -> Result<Response, AdminError> {
     let which = KeyRef::parse(&name)?;
@@ -370,13 +382,13 @@ pub(super) async fn revoke(
         }
         // The ledger needs only the key's ID.
         (Err(StoreError::Down(_)), KeyRef::Id(id)) => {
-            who.root(
+            who.require_root(
                 "While the database is unavailable, only a root_admin can revoke a key that the gateway has not \
                  cached.",
             )?;
             (*id, None, Vec::new())
         }
-        (Err(error), _) => return Err(AdminError::naming(&name)(error)),
+        (Err(error), _) => return Err(AdminError::with_name(&name)(error)),
     };
     revoke_everywhere(&admin, who, id, expires_at, &hashes).await
 }
@@ -384,7 +396,7 @@ pub(super) async fn revoke(
 /// Revokes a key in the cluster and in the database. The caller has authorized this.
 pub(super) async fn revoke_everywhere(
     admin: &Admin,
-    who: Who,
+    who: AdminPrincipal,
     id: [u8; 16],
     expires_at: Option<u64>,
     hashes: &[KeyHash],
@@ -398,7 +410,7 @@ pub(super) async fn revoke_everywhere(
         Ok(key) => Ok(json(StatusCode::OK, &KeyView::from(&key))),
         Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => {
             admin.identity.revoke_later(id, who.actor);
-            let now = moment(agreed_us());
+            let now = rfc3339(cluster_wall_us());
             Ok(json(
                 StatusCode::OK,
                 &serde_json::json!({ "id": hex::encode(id), "revoked_at": now, "pending": "database" }),
@@ -410,14 +422,14 @@ pub(super) async fn revoke_everywhere(
 
 /// Returns a warning for each model that is not served, with the closest existing name. A key may refer to a model that
 /// will be added later.
-fn notes(admin: &Admin, models: Option<&[String]>) -> Vec<String> {
+fn model_warnings(admin: &Admin, models: Option<&[String]>) -> Vec<String> {
     models.unwrap_or_default().iter().filter_map(|model| admin.unknown_model(model)).collect()
 }
 
 /// Reads a key's settings from a request, except for its name and version.
-pub(super) async fn change(
+pub(super) async fn read_change(
     admin: &Admin,
-    who: &Who,
+    who: &AdminPrincipal,
     now: Option<&Key>,
     fields: &mut Fields,
 ) -> Result<KeyChange, AdminError> {
@@ -434,14 +446,14 @@ pub(super) async fn change(
     }
     change.tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
     if fields.has("expires_in_s") {
-        change.expires_at = Some(match fields.whole("expires_in_s", EXPIRES_S_MAX)? {
+        change.expires_at = Some(match fields.unsigned("expires_in_s", EXPIRES_S_MAX)? {
             Some(0) => {
                 return Err(AdminError::invalid(
                     "expires_in_s",
                     "must be at least 1, or null for a key that never expires",
                 ));
             }
-            seconds => seconds.map(|seconds| agreed_us() + seconds * 1_000_000),
+            seconds => seconds.map(|seconds| cluster_wall_us() + seconds * 1_000_000),
         });
     }
     change.user = match fields.nullable_text("user")? {
@@ -451,7 +463,7 @@ pub(super) async fn change(
     change.team = match fields.nullable_text("team")? {
         Some(Some(team)) => {
             let team = team_id(admin, &team).await?;
-            who.sees(Some(team))?;
+            who.require_view(Some(team))?;
             Some(Some(team))
         }
         other => other.map(|_| None),
@@ -464,41 +476,41 @@ pub(super) async fn change(
         };
         who.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
     }
-    (change.profile, change.suspended) = (owners::profile(fields)?, fields.choice("suspended")?);
+    (change.profile, change.suspended) = (owners::profile(fields)?, fields.optional_bool("suspended")?);
     change.people_by = fields.nullable_text("people_by")?.map(|by| by.unwrap_or_default().trim().to_lowercase());
     change.people_profile = fields.nullable_text("people_profile")?.map(Option::unwrap_or_default);
     if change.people_by.as_ref().is_some_and(|by| !by.is_empty()) {
-        admin.needs_upgrade("keys that identify end users")?;
+        admin.require_upgrade("keys that identify end users")?;
     }
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Own)) {
         if !now.is_some_and(|key| key.caller.scopes.allows(RouteGroup::Own)) {
             who.authorize(Action::GrantScope(RouteGroup::Own, None))?;
         }
-        admin.needs_upgrade("keys with the scope `own`")?;
+        admin.require_upgrade("keys with the scope `own`")?;
     }
     change.allowed_ips = admin.read_allowed_ips(fields)?;
     if let Some(day) = day(fields, "expires_on")? {
         let of_now = now.map(|key| (key.caller.team, key.caller.user)).unwrap_or_default();
         let team = change.team.unwrap_or(of_now.0);
         let user = change.user.unwrap_or(of_now.1);
-        change.expires_at = Some(Some(end_of(admin, day, team, user).await?));
+        change.expires_at = Some(Some(end_of_day(admin, day, team, user).await?));
     }
     Ok(change)
 }
 
 /// Returns the end of a day in the time zone of the key's team, or else in the time zone in which quotas reset.
-async fn end_of(
+async fn end_of_day(
     admin: &Admin,
     day: time::Date,
     team: Option<[u8; 16]>,
     user: Option<[u8; 16]>,
 ) -> Result<u64, AdminError> {
-    let team = team_of(admin, team, user).await?;
+    let team = effective_team(admin, team, user).await?;
     let zone = team.and_then(|team| team.limits.time_zone.name().map(str::to_owned));
-    let calendar = zone.and_then(|zone| Calendar::of(&zone).ok());
+    let calendar = zone.and_then(|zone| Calendar::for_zone(&zone).ok());
     let calendar = calendar.as_ref().unwrap_or(&admin.quotas.calendar);
     let end = calendar.end_of_day(day.year(), u8::from(day.month()), day.day());
-    let end = end.filter(|end| *end > agreed_us());
+    let end = end.filter(|end| *end > cluster_wall_us());
     end.ok_or_else(|| AdminError::invalid("expires_on", "The expiration date must be today or later."))
 }
 
@@ -508,5 +520,5 @@ pub(super) fn tier(fields: &mut Fields) -> Result<Option<Tier>, AdminError> {
 }
 
 pub(super) fn priority(fields: &mut Fields, field: &str) -> Result<Option<Priority>, AdminError> {
-    Ok(fields.whole(field, 9)?.and_then(|level| u8::try_from(level).ok()).map(Priority))
+    Ok(fields.unsigned(field, 9)?.and_then(|level| u8::try_from(level).ok()).map(Priority))
 }

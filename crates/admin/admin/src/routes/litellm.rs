@@ -5,9 +5,9 @@
 //! Source of the response formats: `key_management_endpoints.py` and `spend_management_endpoints.py` of litellm 1.108.
 
 use super::fields::Fields;
-use super::principal::{Action, Who};
+use super::principal::{Action, AdminPrincipal};
 use super::route::Access;
-use super::usage_report::no_report;
+use super::usage_report::to_store_error;
 use super::{Admin, period, quotas};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -16,11 +16,11 @@ use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
-use store::format::moment;
-use store::identity::{Key, KeyHash, KeyRef, Role, Size, StoreError, quota_rows};
-use store::usage::{Bound, By, Only, Period, ReportRow, date_of, usage_report};
+use store::format::rfc3339;
+use store::identity::{Key, KeyHash, KeyRef, ReportSize, Role, StoreError, quota_rows};
+use store::usage::{Bound, GroupBy, Period, ReportFilter, ReportRow, date_from_day, usage_report};
 
-const NANO: f64 = 1e9;
+const NANO_PER_USD: f64 = 1e9;
 /// The maximum length of a report in days: about a year and a month.
 const DAYS_MAX: u64 = 400;
 /// The roles of `GET /keys/{key}` and of `GET /usage/summary`.
@@ -31,7 +31,7 @@ const SPEND_READERS: [Role; 5] = [Role::GatewayAdmin, Role::RootAdmin, Role::Tea
 /// of these roles.
 async fn requested_key(
     admin: &Admin,
-    who: &Who,
+    who: &AdminPrincipal,
     roles: &[Role],
     named: Option<&str>,
 ) -> Result<Option<Key>, AdminError> {
@@ -44,8 +44,8 @@ async fn requested_key(
         };
     };
     let mut hash = [0; 32];
-    let hash = hex::decode_to_slice(named, &mut hash).map_or_else(|_| KeyHash::of(named), |()| KeyHash(hash));
-    let found = admin.identity.keys_with(&[hash]).await?.into_iter().next().map(|(_, key)| key);
+    let hash = hex::decode_to_slice(named, &mut hash).map_or_else(|_| KeyHash::from_secret(named), |()| KeyHash(hash));
+    let found = admin.identity.keys_by_hash(&[hash]).await?.into_iter().next().map(|(_, key)| key);
     let key = match found {
         Some(key) => key,
         None if has_role && !named.starts_with("sk-") => admin.identity.key(&KeyRef::parse(named)?).await?,
@@ -55,30 +55,34 @@ async fn requested_key(
         if !has_role {
             return Err(AdminError::Forbidden("This API key can only view its own details.".to_owned()));
         }
-        who.sees(key.caller.team)?;
+        who.require_view(key.caller.team)?;
     }
     Ok(Some(key))
 }
 
-pub(super) async fn key_info(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let shown = Fields::of_query(request.uri())?.text("key")?;
+pub(super) async fn key_info(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let shown = Fields::from_query(request.uri())?.text("key")?;
     let key = requested_key(&admin, &who, &KEY_READERS, shown.as_deref()).await?;
     let key =
         key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
     let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
-    let known = admin.quotas.of(scope);
+    let known = admin.quotas.usage(scope);
     // Report the budget that resets soonest, because that is the budget that users watch.
-    let budget = quota_rows().filter(|row| row.is_money() && row.of(&key.limits) > 0).find_map(|row| {
+    let budget = quota_rows().filter(|row| row.is_money() && row.get(&key.limits) > 0).find_map(|row| {
         let kind = row.quota()?;
         let ledger = key.limits.tenant(scope, key.version);
         let used = known.iter().find(|used| used.kind == kind).copied();
-        Some((row, quotas::shown_use(&used.unwrap_or_else(|| admin.quotas.unused(&ledger, kind)))))
+        Some((row, quotas::usage_json(&used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind)))))
     });
     let spent = match &budget {
         Some((_, used)) => used["used"].as_i64().unwrap_or(0),
         None => {
-            let only = Only { key: Some(scope.id), ..Only::default() };
-            let rows = report(&admin, Size::Page, &[By::Key], only, Period::default()).await?;
+            let only = ReportFilter { key: Some(scope.id), ..ReportFilter::default() };
+            let rows = report(&admin, ReportSize::Page, &[GroupBy::Key], only, Period::default()).await?;
             rows.iter().map(|row| row.sum.cost_nano_usd).sum()
         }
     };
@@ -91,13 +95,13 @@ pub(super) async fn key_info(State(admin): State<Admin>, who: Who, request: Requ
         _ => None,
     });
     let info = value!({
-        "key_name": &*key.caller.key_prefix, "key_alias": &*key.caller.key_name, "spend": spent as f64 / NANO,
-        "max_budget": budget.as_ref().map(|(row, _)| row.of(&key.limits) as f64 / NANO), "budget_duration": duration,
+        "key_name": &*key.caller.key_prefix, "key_alias": &*key.caller.key_name, "spend": spent as f64 / NANO_PER_USD,
+        "max_budget": budget.as_ref().map(|(row, _)| row.get(&key.limits) as f64 / NANO_PER_USD), "budget_duration": duration,
         "budget_reset_at": budget.as_ref().map(|(_, used)| used["resets_at"].clone()),
-        "expires": key.caller.expires_at.map(moment), "models": key.caller.models.iter().collect::<Vec<_>>(),
+        "expires": key.caller.expires_at.map(rfc3339), "models": key.caller.models.iter().collect::<Vec<_>>(),
         "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(key.limits.rpm), "tpm_limit": limit(key.limits.tpm),
         "max_parallel_requests": limit(key.limits.concurrency), "blocked": key.refused_since.is_some() || key.revoked_at.is_some(),
-        "created_at": moment(key.created_at), "updated_at": moment(key.updated_at), "metadata": {},
+        "created_at": rfc3339(key.created_at), "updated_at": rfc3339(key.updated_at), "metadata": {},
     });
     // Do not echo the `key` parameter if it may be the secret itself.
     let shown = shown.filter(|named| !named.starts_with("sk-") && !named.starts_with("tok_"));
@@ -106,14 +110,14 @@ pub(super) async fn key_info(State(admin): State<Admin>, who: Who, request: Requ
 
 async fn report(
     admin: &Admin,
-    size: Size,
-    by: &'static [By],
-    only: Only,
+    size: ReportSize,
+    by: &'static [GroupBy],
+    only: ReportFilter,
     period: Period,
 ) -> Result<Vec<ReportRow>, StoreError> {
     let calendar = admin.calendar().clone();
     let rows = admin.identity.report(size, move |database| async move {
-        usage_report(&database, by, &only, period, &calendar).await.map_err(no_report)
+        usage_report(&database, by, &only, period, &calendar).await.map_err(to_store_error)
     });
     rows.await
 }
@@ -121,17 +125,21 @@ async fn report(
 /// Reads an optional date as a day number.
 fn day(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
-    let day = period::moment(&text, admin.calendar()).and_then(|bound| bound.day);
+    let day = period::parse_bound(&text, admin.calendar()).and_then(|bound| bound.day);
     day.map(Some).ok_or_else(|| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
 }
 
 /// Returns the spend of each day in `quotas.time_zone`, including the last day.
-pub(super) async fn spend_logs(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
+pub(super) async fn spend_logs(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_query(request.uri())?;
     let named = fields.text("api_key")?;
     let first = day(&admin, &mut fields, "start_date")?;
     let last = day(&admin, &mut fields, "end_date")?;
-    let is_summed = fields.choice("summarize")?.unwrap_or(true);
+    let is_summed = fields.optional_bool("summarize")?.unwrap_or(true);
     let (Some(first), Some(last), true) = (first, last, is_summed) else {
         let problem = "Both `start_date` and `end_date` are required, and `summarize` must be true. For individual \
             requests, use `GET /api/v1/admin/usage`.";
@@ -151,25 +159,25 @@ pub(super) async fn spend_logs(State(admin): State<Admin>, who: Who, request: Re
     let team = if is_own { None } else { who.team()? };
     let last = last.min(first + DAYS_MAX);
     let start = |day: u64| {
-        let wall_us = date_of(day).and_then(|date| admin.calendar().wall_us(date.at(0, 0, 0, 0)));
+        let wall_us = date_from_day(day).and_then(|date| admin.calendar().wall_us(date.at(0, 0, 0, 0)));
         let wall_us = wall_us.ok_or_else(|| AdminError::invalid("end_date", "is out of range"))?;
         Ok::<_, AdminError>(Bound { wall_us, day: Some(day) })
     };
     let period = Period { from: start(first)?, to: start(first.max(last + 1))? };
-    let only = Only { key: scope, team, ..Only::default() };
-    let rows = report(&admin, Size::Sum, &[By::Day, By::Model], only, period).await?;
+    let only = ReportFilter { key: scope, team, ..ReportFilter::default() };
+    let rows = report(&admin, ReportSize::Sum, &[GroupBy::Day, GroupBy::Model], only, period).await?;
     let mut by_day: BTreeMap<&str, (i64, Map<String, Value>)> = BTreeMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
         let [date, model] = &row.of[..] else { continue };
         let (total, models) = by_day.entry(date).or_default();
         *total = total.saturating_add(row.sum.cost_nano_usd);
-        models.insert(model.clone(), (row.sum.cost_nano_usd as f64 / NANO).into());
+        models.insert(model.clone(), (row.sum.cost_nano_usd as f64 / NANO_PER_USD).into());
     }
     let user = key.and_then(|key| key.user_name);
-    let shown = (first..=last).filter_map(date_of).map(|date| {
+    let shown = (first..=last).filter_map(date_from_day).map(|date| {
         let date = date.to_string();
         let (total, models) = by_day.get(date.as_str()).cloned().unwrap_or_default();
-        let spend = total as f64 / NANO;
+        let spend = total as f64 / NANO_PER_USD;
         let users: Map<String, Value> =
             user.iter().filter(|_| total != 0).map(|user| (user.clone(), spend.into())).collect();
         value!({ "startTime": date, "spend": spend, "users": users, "models": models })

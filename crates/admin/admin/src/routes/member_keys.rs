@@ -7,7 +7,7 @@ use store::identity::{KeyChange, LimitsChange, MemberKeys, ModelPatterns, Owner,
 
 /// Applies the team's defaults to settings that the request omits. The team's models are not copied, because a key
 /// without a model list follows the team's current list.
-pub(super) fn given(change: &mut KeyChange, members: &MemberKeys) {
+pub(super) fn apply_defaults(change: &mut KeyChange, members: &MemberKeys) {
     let MemberKeys { profile, priority, .. } = members;
     if change.tier.is_none() {
         change.priority = change.priority.or(*priority);
@@ -18,7 +18,7 @@ pub(super) fn given(change: &mut KeyChange, members: &MemberKeys) {
 }
 
 /// Rejects a change that would give a key more than its team allows: a higher priority or additional models.
-pub(super) fn within(admin: &Admin, team: &Owner, change: &KeyChange) -> Result<(), AdminError> {
+pub(super) fn check_team_bounds(admin: &Admin, team: &Owner, change: &KeyChange) -> Result<(), AdminError> {
     let most = team.members.priority.unwrap_or(Priority(admin.default_priority));
     let asked = [change.tier.map(Tier::priority), change.priority, change.ceiling];
     if asked.into_iter().flatten().any(|priority| priority < most) {

@@ -143,7 +143,7 @@ impl Admin {
         burn_rate::start(&app, capacity.quotas());
         let settings = SharedSettings::start(app.clone(), &capacity, prices.clone(), data_dir).await;
         let models = settings.models.clone();
-        app.ask_for_models(Box::new(move || {
+        app.set_model_loader(Box::new(move || {
             let models = models.clone();
             Box::pin(async move { models.catch_up().await })
         }));
@@ -181,7 +181,7 @@ impl Admin {
 impl Admin {
     /// Sets whether model changes are rejected because all models are defined in configuration files.
     #[must_use]
-    pub fn with_models_of_files(self, models_are_of_files: bool) -> Self {
+    pub fn with_file_only_models(self, models_are_of_files: bool) -> Self {
         Self { models_are_of_files, ..self }
     }
 
@@ -192,8 +192,8 @@ impl Admin {
     }
 
     /// Rejects a feature while the cluster may contain nodes of the previous release, which do not support it.
-    fn needs_upgrade(&self, what: &str) -> Result<(), AdminError> {
-        self.capacity.leader().with_state(|state| crate::error::may_have(what, 3, state))
+    fn require_upgrade(&self, what: &str) -> Result<(), AdminError> {
+        self.capacity.leader().with_state(|state| crate::error::require_release(what, 3, state))
     }
 
     /// Reads the field `allowed_ips`. Nodes of earlier releases would not enforce it, so it needs a finalized upgrade.
@@ -204,14 +204,14 @@ impl Admin {
         let list = AllowedIps::parse(&fields.texts("allowed_ips")?);
         let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem))?;
         if !list.is_empty() {
-            self.capacity.leader().with_state(|state| crate::error::may_have("IP allowlists", 4, state))?;
+            self.capacity.leader().with_state(|state| crate::error::require_release("IP allowlists", 4, state))?;
         }
         Ok(Some(list))
     }
 
     /// Returns a warning if a name or pattern matches no served model.
     pub(super) fn unknown_model(&self, name: &str) -> Option<String> {
-        let served = &self.app.pools.configured().served;
+        let served = &self.app.pools.served_config().served;
         let known = || served.pools().map(|(label, _)| label).chain(served.aliases.keys().map(String::as_str));
         let fits = |model: &str| ModelPatterns::new([name]).allows(model) || ModelPatterns::new([model]).allows(name);
         if known().any(fits) {
@@ -241,30 +241,33 @@ pub struct AdminKey(KeyHash);
 impl AdminKey {
     /// Creates the admin key by hashing the configured secret.
     pub fn new(secret: &str) -> Self {
-        Self(KeyHash::of(secret))
+        Self(KeyHash::from_secret(secret))
     }
 
     /// Returns whether `presented` is the admin key. The comparison runs in constant time.
-    pub fn is(&self, presented: &str) -> bool {
-        self.0 == KeyHash::of(presented)
+    pub fn matches(&self, presented: &str) -> bool {
+        self.0 == KeyHash::from_secret(presented)
     }
 }
 
 /// Returns every admin route, e.g. `get /keys`, with the roles that can use it.
-pub fn roles_of_routes() -> Vec<(String, Vec<store::identity::Role>)> {
-    route_table::routes().iter().map(|route| (format!("{} {}", route.method, route.path), route.may())).collect()
+pub fn route_roles() -> Vec<(String, Vec<store::identity::Role>)> {
+    route_table::routes()
+        .iter()
+        .map(|route| (format!("{} {}", route.method, route.path), route.allowed_roles()))
+        .collect()
 }
 
 /// The first path segments of the routes that read from the ledger.
-const OF_THE_LEDGER: [&str; 9] =
+const LEDGER_ROUTES: [&str; 9] =
     ["circuits", "events", "firewall", "guarantees", "pools", "quotas", "replicas", "sessions", "time-rules"];
 
 /// Rejects requests for ledger data on a node that has no ledger state yet, so that its empty state is not presented as
 /// real.
-async fn known(State(admin): State<Admin>, request: Request, next: Next) -> Response {
+async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next) -> Response {
     let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
-    let is_of_it = path.split('/').next().is_some_and(|first| OF_THE_LEDGER.contains(&first));
-    if is_of_it && !admin.capacity.knows_the_ledger() {
+    let is_of_it = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));
+    if is_of_it && !admin.capacity.has_ledger_state() {
         return AdminError::NothingKnown.into_response();
     }
     next.run(request).await

@@ -3,10 +3,10 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName, version};
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
-use crate::limits::model_limits::show_in_effect;
-use crate::settings::documents::NodeStanding;
+use crate::limits::model_limits::show_active_limits;
+use crate::settings::documents::NodeSyncStatus;
 use crate::settings::model_documents::{Edit, ModelEdit};
 use crate::settings::model_edits::{self, ModelChange};
 use crate::settings::model_validation;
@@ -14,20 +14,20 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::replicas::Replica;
 use engine::routing;
-use engine::upstream::ModelTrial;
+use engine::upstream::ModelCheckResult;
 use gateway_config::{Origin, Pool, Target, redact};
 use http::StatusCode;
 use serde_json::{Value, json as value};
 use std::sync::Arc;
-use store::identity::OutsideChange;
+use store::identity::ExternalChange;
 
 /// The maximum body size, which is enough for a model with all its targets.
 const BODY_MAX: usize = 1 << 20;
 
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
     admin.capacity.try_catch_up().await;
-    let configured = admin.app.pools.configured();
-    let without_price = admin.prices.without_price();
+    let configured = admin.app.pools.served_config();
+    let without_price = admin.prices.unpriced_models();
     let models = configured.served.pools().map(|(name, pool)| {
         let mut shown = summary(&admin, name, pool, configured.file.origin(name, &configured.added));
         shown["has_price"] = (!without_price.iter().any(|model| model == name)).into();
@@ -44,8 +44,8 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
         value!({ "alias": alias, "model": model, "from": origin })
     });
     let (models, aliases): (Vec<Value>, Vec<Value>) = (models.collect(), aliases.collect());
-    let (version, nodes) = admin.settings.models.standing().await;
-    let node = |NodeStanding { id, has_it, why, .. }| value!({ "id": id, "has_them": has_it, "why": why });
+    let (version, nodes) = admin.settings.models.sync_status().await;
+    let node = |NodeSyncStatus { id, has_it, why, .. }| value!({ "id": id, "has_them": has_it, "why": why });
     let nodes: Vec<Value> = nodes.into_iter().map(node).collect();
     let problems: Vec<String> = configured.problems.iter().map(ToString::to_string).collect();
     let body =
@@ -58,7 +58,7 @@ fn summary(admin: &Admin, name: &str, pool: &Pool, from: Origin) -> Value {
         let there = if target.upstream_model.is_empty() { name } else { &target.upstream_model };
         let shown = value!({
             "name": target.name, "dialect": target.dialect, "base_url": short_url(&target.base_url), "auth": target.auth,
-            "computes_in": target.location().computes_in(there).collect::<Vec<_>>(),
+            "computes_in": target.location().processing_regions(there).collect::<Vec<_>>(),
         });
         match target.own_pool(name) {
             Some(own_pool) => with_limits(admin, &own_pool, shown),
@@ -72,7 +72,7 @@ fn summary(admin: &Admin, name: &str, pool: &Pool, from: Origin) -> Value {
 
 /// Adds a pool's limits in effect and their sources, in the fields that `/pools` uses.
 fn with_limits(admin: &Admin, pool: &str, mut shown: Value) -> Value {
-    if let Some(view) = admin.capacity.known_pool(pool) {
+    if let Some(view) = admin.capacity.local_pool(pool) {
         shown["limits"] = value!(view.limits);
         shown["sources"] = value!(view.sources);
         shown["set_by"] = value!(view.set_by);
@@ -87,20 +87,20 @@ fn short_url(url: &str) -> String {
 
 pub(super) async fn show(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
     admin.capacity.try_catch_up().await;
-    let shown = shown(&admin, &name).ok_or_else(|| AdminError::not_found("model", &name))?;
+    let shown = model_json(&admin, &name).ok_or_else(|| AdminError::not_found("model", &name))?;
     Ok(json(StatusCode::OK, &shown))
 }
 
-fn shown(admin: &Admin, name: &str) -> Option<Value> {
-    let configured = admin.app.pools.configured();
+fn model_json(admin: &Admin, name: &str) -> Option<Value> {
+    let configured = admin.app.pools.served_config();
     let pool = configured.served.provider.local.pools.get(name)?;
     let mut shown = summary(admin, name, pool, configured.file.origin(name, &configured.added));
-    let mut table = pool.shown();
+    let mut table = pool.display_settings();
     if !pool.targets.is_empty() {
-        table.insert("targets".to_owned(), pool.shown_targets(name).into());
+        table.insert("targets".to_owned(), pool.display_targets(name).into());
     }
     let capacity = &admin.capacity;
-    show_in_effect(name, &mut table, |pool| Some((capacity.seeds.get(pool)?, capacity.known_pool(pool)?.limits)));
+    show_active_limits(name, &mut table, |pool| Some((capacity.seeds.get(pool)?, capacity.local_pool(pool)?.limits)));
     shown["set"] = redact::json(table.into());
     Some(shown)
 }
@@ -108,12 +108,12 @@ fn shown(admin: &Admin, name: &str) -> Option<Value> {
 /// Creates a model or updates its settings.
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(name): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
-    let mut fields = Fields::of_large_body(body, BODY_MAX).await?;
+    let mut fields = Fields::from_large_body(body, BODY_MAX).await?;
     let version = version(&mut fields, &head.headers)?;
     let change = ModelChange {
         is_new: if fields.has("new") { Some(fields.flag("new")?) } else { None },
@@ -123,16 +123,16 @@ pub(super) async fn set(
         without_target: fields.text("without_target")?,
     };
     let untested = fields.flag("untested")?;
-    fields.done()?;
+    fields.finish()?;
     if change.target.as_ref().is_some_and(|target| target.get("name").and_then(Value::as_str).is_none()) {
         return Err(AdminError::invalid("target", "The target must have a `name`."));
     }
-    let detail = noted(&change);
-    let named = change.named_keys(&name);
+    let detail = audit_detail(&change);
+    let named = change.specified_keys(&name);
     let edit = model_edits::set(name.clone(), change)?;
-    let tried = if untested { Vec::new() } else { try_first(&admin, &who, &name, &edit).await? };
-    done(&admin, who, ModelEdit { edit, named }, version, ("model.set", &name), detail).await?;
-    let mut body = shown(&admin, &name).ok_or(AdminError::Internal)?;
+    let tried = if untested { Vec::new() } else { test_before_change(&admin, &who, &name, &edit).await? };
+    commit_change(&admin, who, ModelEdit { edit, named }, version, ("model.set", &name), detail).await?;
+    let mut body = model_json(&admin, &name).ok_or(AdminError::Internal)?;
     if !tried.is_empty() {
         body["tried"] = value!(tried);
     }
@@ -141,12 +141,17 @@ pub(super) async fn set(
 
 /// Tests a model's targets before any client request is routed to them. The change is rejected if a target fails every
 /// test.
-async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<Vec<Value>, AdminError> {
-    let before = admin.app.pools.configured();
+async fn test_before_change(
+    admin: &Admin,
+    who: &AdminPrincipal,
+    name: &str,
+    edit: &Edit,
+) -> Result<Vec<Value>, AdminError> {
+    let before = admin.app.pools.served_config();
     let mut added = before.added.clone();
     edit(&mut added, &before)?;
     model_validation::check(&before.file, &before.added, &added)?;
-    let (served, _) = before.file.with(&added);
+    let (served, _) = before.file.with_added(&added);
     let places = |pool: Option<&Pool>| {
         let targets = pool.map(|pool| pool.targets(name)).unwrap_or_default();
         let place =
@@ -162,12 +167,12 @@ async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<
     })?;
     let Some(pool) = pool else { return Ok(Vec::new()) };
     let mut all = Vec::new();
-    let is_testable = |target: &&Arc<routing::Target>| !target.is_of_marketplace() && !name.contains('*');
+    let is_testable = |target: &&Arc<routing::Target>| !target.is_marketplace() && !name.contains('*');
     let targets: Vec<_> = pool.targets.iter().filter(is_testable).cloned().collect();
     audit_test(admin, who, name, &targets).await;
     for target in &targets {
-        let tried = admin.app.client.try_model(target, name).await;
-        if let Some(ModelTrial { why: Some(why), .. }) = tried.iter().find(|one| !one.works)
+        let tried = admin.app.client.check_model(target, name).await;
+        if let Some(ModelCheckResult { why: Some(why), .. }) = tried.iter().find(|one| !one.works)
             && !tried.iter().any(|one| one.works)
         {
             return Err(AdminError::invalid("target", test_failure(&target.name, why)));
@@ -179,7 +184,7 @@ async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<
 
 /// Returns the error message for a target that failed its test.
 pub(super) fn test_failure(target: &str, cause: &str) -> String {
-    let cause = crate::format::terminated(cause);
+    let cause = crate::format::ensure_period(cause);
     format!(
         "The test request to target \"{target}\" failed: {cause} No changes were saved. To skip the test, use \
          `--untested`."
@@ -189,28 +194,28 @@ pub(super) fn test_failure(target: &str, cause: &str) -> String {
 /// Tests each target of a model with a plain request, a streaming request and a tool call.
 pub(super) async fn test(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(name): PathName,
 ) -> Result<Response, AdminError> {
     let found = admin.app.pools.find(&name).ok_or_else(|| AdminError::not_found("model", &name))?;
     let mut targets = Vec::new();
     let pool = &found.pool;
-    let first = found.pool.first();
-    let replicas = first.base().map(|base| admin.app.replicas.ready(&pool.label, base)).unwrap_or_default();
+    let first = found.pool.first_target();
+    let replicas = first.base().map(|base| admin.app.replicas.ready_replicas(&pool.label, base)).unwrap_or_default();
     let at_replica =
         |replica: Replica| admin.app.pools.target_at(pool, replica.name(&first.name), &replica.base).map(Arc::new);
     let of_replicas: Vec<_> = replicas.into_iter().filter_map(at_replica).collect();
     let tested = if of_replicas.is_empty() { &pool.targets } else { &of_replicas };
     audit_test(&admin, &who, &name, tested).await;
     for target in tested {
-        let calls = admin.app.client.try_model(target, &found.model).await;
+        let calls = admin.app.client.check_model(target, &found.model).await;
         targets.push(value!({ "target": &*target.name, "calls": calls }));
     }
     Ok(json(StatusCode::OK, &value!({ "model": name, "tried": targets })))
 }
 
 /// Writes the audit entry for a test. It precedes the requests, so that it exists even if they fail or the client disconnects.
-async fn audit_test(admin: &Admin, who: &Who, name: &str, targets: &[Arc<routing::Target>]) {
+async fn audit_test(admin: &Admin, who: &AdminPrincipal, name: &str, targets: &[Arc<routing::Target>]) {
     if targets.is_empty() {
         return;
     }
@@ -218,35 +223,35 @@ async fn audit_test(admin: &Admin, who: &Who, name: &str, targets: &[Arc<routing
         Some(base) => format!("{} at {}", target.name, short_url(base.as_str())),
         None => target.name.to_string(),
     };
-    let entry = OutsideChange {
+    let entry = ExternalChange {
         actor: who.actor.clone(),
         action: "model.test".to_owned(),
         target_kind: "model",
         target_name: name.to_owned(),
         detail: value!({ "targets": targets.iter().map(describe).collect::<Vec<_>>() }),
     };
-    admin.identity.note(entry).await;
+    admin.identity.record_audit(entry).await;
 }
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(name): PathName,
 ) -> Result<Response, AdminError> {
-    done(&admin, who, model_edits::remove(name.clone()), None, ("model.remove", &name), value!({})).await?;
-    Ok(json(StatusCode::OK, &value!({ "name": name, "removed": true, "now": shown(&admin, &name) })))
+    commit_change(&admin, who, model_edits::remove(name.clone()), None, ("model.remove", &name), value!({})).await?;
+    Ok(json(StatusCode::OK, &value!({ "name": name, "removed": true, "now": model_json(&admin, &name) })))
 }
 
 pub(super) async fn set_alias(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(name): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let model = fields.text("model")?;
     let over_file = fields.flag("over_file")?;
-    fields.done()?;
+    fields.finish()?;
     let model = model.filter(|model| !model.is_empty()).ok_or_else(|| AdminError::invalid("model", "is required"))?;
     if admin.app.pools.find(&model).is_none() {
         return Err(AdminError::invalid(
@@ -255,23 +260,24 @@ pub(super) async fn set_alias(
         ));
     }
     let edit = model_edits::set_alias(name.clone(), model.clone(), over_file);
-    done(&admin, who, edit, None, ("alias.set", &name), value!({ "model": model })).await?;
+    commit_change(&admin, who, edit, None, ("alias.set", &name), value!({ "model": model })).await?;
     Ok(json(StatusCode::OK, &value!({ "alias": name, "model": model })))
 }
 
 pub(super) async fn remove_alias(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(name): PathName,
 ) -> Result<Response, AdminError> {
-    done(&admin, who, model_edits::remove_alias(name.clone()), None, ("alias.remove", &name), value!({})).await?;
+    commit_change(&admin, who, model_edits::remove_alias(name.clone()), None, ("alias.remove", &name), value!({}))
+        .await?;
     Ok(json(StatusCode::OK, &value!({ "alias": name, "removed": true })))
 }
 
 /// Applies a change on all nodes and writes the audit entry.
-pub(super) async fn done(
+pub(super) async fn commit_change(
     admin: &Admin,
-    who: Who,
+    who: AdminPrincipal,
     edit: impl Into<ModelEdit>,
     version: Option<u64>,
     (action, name): (&str, &str),
@@ -283,19 +289,19 @@ pub(super) async fn done(
         return Err(AdminError::Conflict { field: "models".to_owned(), problem: problem.to_owned() });
     }
     let version = admin.settings.models.change(edit.into(), version, &who.actor.to_string()).await?;
-    let note = OutsideChange {
+    let note = ExternalChange {
         actor: who.actor,
         action: action.to_owned(),
         target_kind: "model",
         target_name: name.to_owned(),
         detail,
     };
-    admin.identity.note(note).await;
+    admin.identity.record_audit(note).await;
     Ok(version)
 }
 
 /// Returns the audit detail of a change, without its secrets.
-fn noted(change: &ModelChange) -> Value {
+fn audit_detail(change: &ModelChange) -> Value {
     redact::json(value!({
         "new": change.is_new, "over_file": change.over_file, "set": change.set,
         "target": change.target, "without_target": change.without_target,

@@ -1,7 +1,7 @@
 //! The report for the previous month, which the leader sends automatically. Delivery to each destination is retried
 //! until the database records that it succeeded.
 
-use super::usage_report::{as_csv, as_json, as_workbook, no_report};
+use super::usage_report::{as_csv, as_json, as_workbook, to_store_error};
 use super::{Admin, corrections, focus_export};
 use base::atomic_file::{AtomicFile, Durability};
 use base::clock::wall_us;
@@ -14,19 +14,21 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 use store::db::sql::sql;
-use store::identity::{Actor, OutsideChange, Size, StoreError};
-use store::usage::{By, CLOSED_AFTER_US, Month, Only, ReportRow, UsageSum, closed, usage_report};
+use store::identity::{Actor, ExternalChange, ReportSize, StoreError};
+use store::usage::{
+    CLOSED_AFTER_US, GroupBy, Month, ReportFilter, ReportRow, UsageSum, last_closed_month, usage_report,
+};
 
-/// The delay before the first check after startup. The delay then doubles up to `PAUSE_MAX`.
-const FIRST: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The delay before the first check after startup. The delay then doubles up to `BACKOFF_MAX`.
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
 const DAY_US: u64 = 86_400_000_000;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// Starts the job, if the report has a destination.
 pub(super) fn start(admin: &Admin, config: MonthlyReport, quotas: &Quotas) {
-    let hook = Webhook::of(&Quotas {
+    let hook = Webhook::from_config(&Quotas {
         alert_url: config.url.clone(),
         alert_secret: quotas.alert_secret.clone(),
         ..Quotas::default()
@@ -42,21 +44,22 @@ pub(super) fn start(admin: &Admin, config: MonthlyReport, quotas: &Quotas) {
 }
 
 async fn run(admin: &Admin, config: &MonthlyReport, hook: Option<&Result<Webhook, String>>, reporter: &Reporter) {
-    let mut pause = FIRST;
+    let mut pause = INITIAL_DELAY;
     loop {
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = (pause * 2).min(BACKOFF_MAX);
         let calendar = &admin.quotas.calendar;
-        let month = Month::at(wall_us() - (config.day - 1) * DAY_US - CLOSED_AFTER_US, calendar)
-            .and_then(|month| month.plus(-1, calendar));
+        let month = Month::from_wall_us(wall_us() - (config.day - 1) * DAY_US - CLOSED_AFTER_US, calendar)
+            .and_then(|month| month.add_months(-1, calendar));
         let mut failures = Vec::new();
         if let Some(month) = month.filter(|_| reporter.may_run()) {
             let report = Report { admin, config, month };
             if !config.folder.is_empty() {
-                failures.extend(report.once("folder", report.write()).await.err());
+                failures.extend(report.deliver_once("folder", report.write()).await.err());
             }
             if let Some(hook) = hook {
-                failures.extend(report.once("webhook", async { report.send(&hook.clone()?).await }).await.err());
+                failures
+                    .extend(report.deliver_once("webhook", async { report.send(&hook.clone()?).await }).await.err());
             }
             reporter.report(&failures.first().map_or(Ok(()), Err));
         }
@@ -72,7 +75,11 @@ struct Report<'a> {
 
 impl Report<'_> {
     /// Delivers the report to a destination, unless it was already delivered there. Returns a message on failure.
-    async fn once(&self, place: &str, deliver: impl Future<Output = Result<(), Failure>>) -> Result<(), String> {
+    async fn deliver_once(
+        &self,
+        place: &str,
+        deliver: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), String> {
         let identity = &self.admin.identity;
         let database = self.admin.identity.database();
         let month = self.month.to_string();
@@ -80,16 +87,17 @@ impl Report<'_> {
             let sent = sql("SELECT month FROM monthly_reports WHERE month = $1 AND place = $2")
                 .bind(month.as_str())
                 .bind(place);
-            if identity.while_up(database.first(sent)).await?.is_some() {
+            if identity.while_up(database.fetch_optional(sent)).await?.is_some() {
                 return Ok(());
             }
-            if self.config.close && identity.while_up(closed(database)).await?.month.is_none_or(|closed| closed < month)
+            if self.config.close
+                && identity.while_up(last_closed_month(database)).await?.month.is_none_or(|closed| closed < month)
             {
                 corrections::close_through(self.admin, self.month).await?;
                 let action = "usage.close".to_owned();
                 let detail = json!({ "month": month });
                 identity
-                    .note(OutsideChange {
+                    .record_audit(ExternalChange {
                         actor: Actor::node(),
                         action,
                         target_kind: "usage",
@@ -109,22 +117,22 @@ impl Report<'_> {
         })
     }
 
-    fn by(&self) -> Vec<By> {
-        self.config.by.iter().filter_map(|by| By::parse(by)).collect()
+    fn dimensions(&self) -> Vec<GroupBy> {
+        self.config.by.iter().filter_map(|by| GroupBy::parse(by)).collect()
     }
 
-    async fn rows(&self, by: Vec<By>) -> Result<Vec<ReportRow>, StoreError> {
+    async fn rows(&self, by: Vec<GroupBy>) -> Result<Vec<ReportRow>, StoreError> {
         let period = self.month.period;
         let calendar = self.admin.quotas.calendar.clone();
         let rows = move |database| async move {
-            usage_report(&database, &by, &Only::default(), period, &calendar).await.map_err(no_report)
+            usage_report(&database, &by, &ReportFilter::default(), period, &calendar).await.map_err(to_store_error)
         };
-        self.admin.identity.report(Size::Sum, rows).await
+        self.admin.identity.report(ReportSize::Sum, rows).await
     }
 
     async fn write(&self) -> Result<(), Failure> {
-        let by = self.by();
-        let rows = self.rows(self.by()).await?;
+        let by = self.dimensions();
+        let rows = self.rows(self.dimensions()).await?;
         let folder = Path::new(&self.config.folder);
         tokio::fs::create_dir_all(folder).await?;
         let put = async |end: &str, bytes: Vec<u8>| {
@@ -138,12 +146,12 @@ impl Report<'_> {
         };
         put(".xlsx", as_workbook(&by, &rows).await?).await?;
         put(".csv", as_csv(&by, &rows).into()).await?;
-        let focus = focus_export::export(self.admin, Only::default(), self.month.period).await?;
+        let focus = focus_export::export(self.admin, ReportFilter::default(), self.month.period).await?;
         Ok(put("-focus.csv", focus.into()).await?)
     }
 
     async fn send(&self, hook: &Webhook) -> Result<(), Failure> {
-        let rows = self.rows(self.by()).await?;
+        let rows = self.rows(self.dimensions()).await?;
         let month = self.month.to_string();
         let mut total = UsageSum::default();
         for row in &rows {
@@ -153,7 +161,7 @@ impl Report<'_> {
             total;
         let body = json!({
             "id": format!("report-{month}"), "type": "monthly_report", "month": month, "what": format!("Spend for {month}: {} across {}.", signed_money(cost), plural(calls, "request")),
-            "cost_nano_usd": cost, "calls": calls, "by": self.config.by.join(","), "sums": as_json(&self.by(), &rows),
+            "cost_nano_usd": cost, "calls": calls, "by": self.config.by.join(","), "sums": as_json(&self.dimensions(), &rows),
             "ok": ok, "provider_errors": provider_errors, "interrupted": interrupted, "rejected": rejected, "unreachable": unreachable,
         });
         Ok(hook.send(&body).await?)

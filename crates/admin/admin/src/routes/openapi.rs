@@ -1,6 +1,6 @@
 //! `/api/v1/openapi.json`: the route table as an OpenAPI document.
 
-use super::route::{Kind, ROOT, Route};
+use super::route::{ADMIN_PREFIX, Kind, Route};
 use super::route_table::routes;
 use crate::error::json;
 use axum::response::Response;
@@ -8,7 +8,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json as value};
 use store::identity::Role;
 
-pub(super) async fn shown() -> Response {
+pub(super) async fn serve() -> Response {
     json(StatusCode::OK, &document())
 }
 
@@ -16,7 +16,7 @@ pub(super) async fn shown() -> Response {
 pub(super) fn document() -> Value {
     let mut paths = Map::new();
     for route in routes() {
-        let path = format!("{ROOT}{}", route.path.replace("{*", "{"));
+        let path = format!("{ADMIN_PREFIX}{}", route.path.replace("{*", "{"));
         let item = paths.entry(path).or_insert_with(|| value!({}));
         item[route.method] = operation(&route);
     }
@@ -55,7 +55,7 @@ fn operation(route: &Route) -> Value {
         "summary": route.summary,
         "parameters": parameters,
         "x-role": route.role.as_str(),
-        "x-roles": route.may().into_iter().map(Role::as_str).collect::<Vec<_>>(),
+        "x-roles": route.allowed_roles().into_iter().map(Role::as_str).collect::<Vec<_>>(),
         "responses": {
             "2XX": { "description": "done", "content": { "application/json": {} } },
             "default": { "description": "refused", "content": { "application/json": {

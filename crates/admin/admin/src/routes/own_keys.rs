@@ -3,9 +3,9 @@
 mod usage_carryover;
 
 use super::fields::{Fields, PathName};
-use super::keys::{self, Created, KeyView, Rotation};
-use super::owners::team_of;
-use super::principal::{Action, Who, covers_models, is_owner_or_same};
+use super::keys::{self, CreatedKeyView, KeyView, Rotation};
+use super::owners::effective_team;
+use super::principal::{Action, AdminPrincipal, covers_models, is_owner_or_same};
 use super::{Admin, key_grants, member_keys};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -18,24 +18,24 @@ use store::identity::{Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owne
 /// The fields that users set on their own keys.
 const USER_FIELDS: [&str; 4] = ["name", "models", "tag", "expires_in_s"];
 
-pub(super) fn user_id(who: &Who) -> Result<[u8; 16], AdminError> {
+pub(super) fn user_id(who: &AdminPrincipal) -> Result<[u8; 16], AdminError> {
     who.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
 }
 
 /// Returns the user's keys, without those for sign-ins and tokens.
-async fn personal_keys(admin: &Admin, who: &Who) -> Result<Vec<Key>, AdminError> {
+async fn personal_keys(admin: &Admin, who: &AdminPrincipal) -> Result<Vec<Key>, AdminError> {
     let page = ListPage { user: Some(user_id(who)?), ..ListPage::default() };
     let keys = admin.identity.list_keys(false, page).await?;
-    Ok(keys.into_iter().filter(|key| !key.is_of_sign_in()).collect())
+    Ok(keys.into_iter().filter(|key| !key.is_sign_in()).collect())
 }
 
 /// Returns the team in which the caller's credential creates keys.
-async fn current_team(admin: &Admin, who: &Who) -> Result<Option<Owner>, AdminError> {
+async fn current_team(admin: &Admin, who: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
     let credential = who.own_key()?;
-    team_of(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
+    effective_team(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
 }
 
-pub(super) async fn list(State(admin): State<Admin>, who: Who) -> Result<Response, AdminError> {
+pub(super) async fn list(State(admin): State<Admin>, who: AdminPrincipal) -> Result<Response, AdminError> {
     let credential = who.own_key()?;
     let team = current_team(&admin, &who).await?;
     let keys = personal_keys(&admin, &who).await?;
@@ -44,14 +44,18 @@ pub(super) async fn list(State(admin): State<Admin>, who: Who) -> Result<Respons
     Ok(json(StatusCode::OK, &value!({ "keys": keys, "most": team.map_or(0, |team| team.members.most) })))
 }
 
-pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+pub(super) async fn create(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_body(request.into_body()).await?;
     if let Some(other) = fields.names().find(|name| !USER_FIELDS.contains(name)) {
         return Err(AdminError::invalid(other, "can only be set by your team lead or an admin"));
     }
     let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?;
-    let mut change = keys::change(&admin, &who, None, &mut fields).await?;
-    fields.done()?;
+    let mut change = keys::read_change(&admin, &who, None, &mut fields).await?;
+    fields.finish()?;
     let team = current_team(&admin, &who).await?;
     let team = team.ok_or_else(|| {
         AdminError::Forbidden(
@@ -74,10 +78,10 @@ pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Reques
         };
         return Err(AdminError::Forbidden(problem));
     }
-    member_keys::given(&mut change, &team.members);
-    member_keys::within(&admin, &team, &change)?;
+    member_keys::apply_defaults(&mut change, &team.members);
+    member_keys::check_team_bounds(&admin, &team, &change)?;
     let mut new = NewKey::named(&name);
-    keys::fill(&admin, &mut new, change);
+    keys::apply_settings(&admin, &mut new, change);
     new.delegation = key_grants::for_new_key(&admin, &who, true);
     inherit_restrictions(&mut new, who.own_key()?)?;
     let (key, secret) = admin.identity.create_key(&new, None, &who.actor).await?;
@@ -86,7 +90,7 @@ pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Reques
         admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &who.actor).await?;
         return Err(error);
     }
-    Ok(json(StatusCode::CREATED, &Created { key: secret.expose(), view: KeyView::from(&key) }))
+    Ok(json(StatusCode::CREATED, &CreatedKeyView { key: secret.expose(), view: KeyView::from(&key) }))
 }
 
 /// Gives a new key the user, team, models and networks of the credential that creates it.
@@ -108,7 +112,7 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
 }
 
 /// Completes the checks that must see the new key, because several requests can create keys concurrently.
-async fn activate(admin: &Admin, who: &Who, key: &Key, team: &Owner) -> Result<(), AdminError> {
+async fn activate(admin: &Admin, who: &AdminPrincipal, key: &Key, team: &Owner) -> Result<(), AdminError> {
     let most = team.members.most;
     if personal_keys(admin, who).await?.len() as u64 > most {
         return Err(AdminError::Forbidden(format!(
@@ -123,15 +127,15 @@ async fn activate(admin: &Admin, who: &Who, key: &Key, team: &Owner) -> Result<(
 
 pub(super) async fn rotate(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
+    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::with_name(&which))?;
     let default_priority = Priority(admin.default_priority);
     who.authorize(Action::RotateOwnKey(&key, default_priority))?;
     let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), request).await?;
-    if let Some(response) = keys::done(&admin, rotation.once.as_ref()).await? {
+    if let Some(response) = keys::replay_response(&admin, rotation.once.as_ref()).await? {
         return Ok(response);
     }
     let credential = who.own_key()?;
@@ -146,7 +150,7 @@ pub(super) async fn rotate(
 
 pub(super) async fn revoke(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
     let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&which)?).await?;
@@ -157,15 +161,15 @@ pub(super) async fn revoke(
 /// Chooses which of a user's teams pays for the user's requests.
 pub(super) async fn choose_team(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let named = fields.text("team")?.ok_or_else(|| AdminError::invalid("team", "is required"))?;
-    fields.done()?;
+    fields.finish()?;
     who.authorize(Action::ChooseTeam)?;
     let user = user_id(&who)?;
-    let teams = admin.identity.teams_of(user).await?;
+    let teams = admin.identity.user_teams(user).await?;
     let Some((id, name)) = teams.iter().find(|(id, name)| *name == named || hex::encode(id) == named) else {
         let names: Vec<&str> = teams.iter().map(|(_, name)| name.as_str()).collect();
         return Err(AdminError::invalid(
@@ -186,14 +190,13 @@ pub(super) async fn choose_team(
             let models = Some(key.caller.models.iter().map(str::to_owned).collect());
             let has_old_priority = key.delegation.creator.is_none() && key.delegation.fallback_priority.is_none();
             let ceiling = has_old_priority.then_some(key.caller.ceiling);
-            member_keys::within(&admin, &team, &KeyChange { models, ceiling, ..KeyChange::default() }).map_err(
-                |why| {
+            member_keys::check_team_bounds(&admin, &team, &KeyChange { models, ceiling, ..KeyChange::default() })
+                .map_err(|why| {
                     AdminError::Forbidden(format!(
                         "Revoke your key \"{}\" before you switch teams. {why}",
                         key.caller.key_name
                     ))
-                },
-            )?;
+                })?;
         }
     }
     // A concurrent change of the user's role or teams must not be overwritten.

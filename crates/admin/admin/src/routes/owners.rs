@@ -5,12 +5,12 @@ mod offboarding;
 mod sync;
 
 pub(super) use import::import_users;
-pub(super) use offboarding::{forget, keys_of, unlink};
+pub(super) use offboarding::{erase, list_keys, unlink};
 pub(super) use sync::sync;
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path, version};
-use super::principal::{Action, Who};
+use super::principal::{Action, AdminPrincipal};
 use super::{permissions, quotas, time_rules};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -20,9 +20,9 @@ use gateway_config::AllowedIps;
 use http::StatusCode;
 use ledger::model::{Credential, Priority, ScopeKind};
 use serde_json::{Value, json as value};
-use store::format::moment;
+use store::format::rfc3339;
 use store::identity::{
-    LIMITS, Limits, ListPage, MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef, PAGE, Role,
+    LIMITS, Limits, ListPage, MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef, PAGE_SIZE, Role,
     StoreError, parse_id,
 };
 
@@ -47,30 +47,36 @@ impl OwnerKind for Teams {
 
 pub(super) async fn create<K: OwnerKind>(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let (mut fields, bytes) = Fields::with_bytes(body).await?;
-    let once = who.once(&head.headers, if K::KIND == ScopeKind::Team { "teams" } else { "users" }, &bytes)?;
+    let once =
+        who.idempotency_token(&head.headers, if K::KIND == ScopeKind::Team { "teams" } else { "users" }, &bytes)?;
     if let Some(once) = &once
-        && let Some(id) = admin.identity.done(once).await?
+        && let Some(id) = admin.identity.find_completed(once).await?
     {
         return show::<K>(State(admin), who, Path(id)).await;
     }
     let new = new_owner(&admin, &who, K::KIND, &mut fields).await?;
-    fields.done()?;
+    fields.finish()?;
     let made = admin.identity.create_owner(new, once.as_ref(), &who.actor).await?;
-    Ok(json(StatusCode::CREATED, &shown(&made)))
+    Ok(json(StatusCode::CREATED, &to_json(&made)))
 }
 
 /// Reads a new user or team from a request.
-async fn new_owner(admin: &Admin, who: &Who, kind: ScopeKind, fields: &mut Fields) -> Result<NewOwner, AdminError> {
+async fn new_owner(
+    admin: &Admin,
+    who: &AdminPrincipal,
+    kind: ScopeKind,
+    fields: &mut Fields,
+) -> Result<NewOwner, AdminError> {
     let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?;
-    let mut person = Person::read(admin, kind, fields).await?;
+    let mut person = UserFields::read(admin, kind, fields).await?;
     if let Some(own) = who.team()? {
         person.team.get_or_insert(Some(own));
-        who.sees(person.team.flatten())?;
+        who.require_view(person.team.flatten())?;
     }
     let members = members(fields, kind)?;
     let new = NewOwner {
@@ -79,26 +85,26 @@ async fn new_owner(admin: &Admin, who: &Who, kind: ScopeKind, fields: &mut Field
         email: person.email.flatten(),
         role: person.role.unwrap_or(Role::GatewayUser),
         team: person.team.flatten(),
-        limits: fields.limits()?.over(Limits::default()),
+        limits: fields.limits()?.apply_to(Limits::default()),
         tag: fields.text("tag")?.unwrap_or_default(),
         profile: fields.text("profile")?.unwrap_or_default(),
         suspended_at: fields.flag("suspended")?.then(wall_us),
-        members: members.over(MemberKeys::default()),
+        members: members.apply_to(MemberKeys::default()),
         regions: regions(admin, fields, kind)?.unwrap_or_default(),
         allowed_ips: allowed_ips(admin, fields, kind)?.unwrap_or_default(),
     };
     if new.role != Role::GatewayUser {
-        may_give(admin, who, new.role)?;
+        authorize_role_grant(admin, who, new.role)?;
     }
     Ok(new)
 }
 
 /// Authorizes granting a role. Roles that the first releases do not support require a fully upgraded cluster.
-fn may_give(admin: &Admin, who: &Who, role: Role) -> Result<(), AdminError> {
+fn authorize_role_grant(admin: &Admin, who: &AdminPrincipal, role: Role) -> Result<(), AdminError> {
     who.authorize(Action::GrantRole(role))?;
     match role {
         Role::GatewayUser | Role::GatewayAdmin | Role::RootAdmin => Ok(()),
-        _ => admin.needs_upgrade("the team_lead, auditor and finance roles"),
+        _ => admin.require_upgrade("the team_lead, auditor and finance roles"),
     }
 }
 
@@ -107,12 +113,12 @@ fn members(fields: &mut Fields, kind: ScopeKind) -> Result<MemberKeysChange, Adm
     if kind != ScopeKind::Team {
         return Ok(MemberKeysChange::default());
     }
-    let priority = fields.has("member_priority").then(|| fields.whole("member_priority", 9)).transpose()?;
+    let priority = fields.has("member_priority").then(|| fields.unsigned("member_priority", 9)).transpose()?;
     Ok(MemberKeysChange {
         profile: fields.nullable_text("member_profile")?.map(Option::unwrap_or_default),
         models: if fields.has("member_models") { Some(fields.texts("member_models")?) } else { None },
         priority: priority.map(|priority| priority.and_then(|level| u8::try_from(level).ok()).map(Priority)),
-        most: fields.whole("member_keys", MEMBER_KEYS_MAX)?,
+        most: fields.unsigned("member_keys", MEMBER_KEYS_MAX)?,
     })
 }
 
@@ -124,7 +130,7 @@ fn regions(admin: &Admin, fields: &mut Fields, kind: ScopeKind) -> Result<Option
     }
     let regions = fields.texts("regions")?;
     if !regions.is_empty() {
-        admin.needs_upgrade("team regions")?;
+        admin.require_upgrade("team regions")?;
     }
     Ok(Some(regions))
 }
@@ -136,13 +142,13 @@ fn allowed_ips(admin: &Admin, fields: &mut Fields, kind: ScopeKind) -> Result<Op
 
 /// The request fields that apply to users but not to teams.
 #[derive(Default)]
-struct Person {
+struct UserFields {
     email: Option<Option<String>>,
     role: Option<Role>,
     team: Option<Option<[u8; 16]>>,
 }
 
-impl Person {
+impl UserFields {
     async fn read(admin: &Admin, kind: ScopeKind, fields: &mut Fields) -> Result<Self, AdminError> {
         if kind == ScopeKind::Team {
             return Ok(Self::default());
@@ -159,15 +165,16 @@ impl Person {
 
 pub(super) async fn list<K: OwnerKind>(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let (after, part, used) = place(&request)?;
+    let (after, part, used) = list_params(&request)?;
     let page = admin.identity.owners(K::KIND, ListPage { after, part, team: who.team()?, user: None }).await?;
-    let next = (page.len() == PAGE as usize).then(|| page.last().map(|last| hex::encode(last.scope.id))).flatten();
+    let next = (page.len() == PAGE_SIZE as usize).then(|| page.last().map(|last| hex::encode(last.scope.id))).flatten();
     let with_use = |owner: &Owner| {
-        let mut shown = shown(owner);
-        let fullest = || quotas::fullest(&admin, &owner.limits.tenant(owner.scope, owner.version), &owner.model_quotas);
+        let mut shown = to_json(owner);
+        let fullest =
+            || quotas::most_used_quota(&admin, &owner.limits.tenant(owner.scope, owner.version), &owner.model_quotas);
         if let Some(quota) = used.then(fullest).flatten() {
             shown["fullest_quota"] = quota;
         }
@@ -180,35 +187,35 @@ pub(super) async fn list<K: OwnerKind>(
 
 pub(super) async fn show<K: OwnerKind>(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     Path(which): Path,
 ) -> Result<Response, AdminError> {
-    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
-    who.sees_owner(&owner)?;
-    Ok(json(StatusCode::OK, &shown(&owner)))
+    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::with_name(&which))?;
+    who.require_view_owner(&owner)?;
+    Ok(json(StatusCode::OK, &to_json(&owner)))
 }
 
 pub(super) async fn update<K: OwnerKind>(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     Path(which): Path,
     request: Request,
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
-    let mut fields = Fields::of_body(body).await?;
-    let now = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
+    let mut fields = Fields::from_body(body).await?;
+    let now = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::with_name(&which))?;
     let ties = permissions::change_owner(&admin, &who, &now).await?;
     let name = fields.text("name")?;
-    let Person { email, role, team } = Person::read(&admin, K::KIND, &mut fields).await?;
+    let UserFields { email, role, team } = UserFields::read(&admin, K::KIND, &mut fields).await?;
     let limits = fields.limits()?;
     let version = version(&mut fields, &head.headers)?;
     let profile = profile(&mut fields)?;
-    let suspended = fields.choice("suspended")?;
+    let suspended = fields.optional_bool("suspended")?;
     let tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
     let members = members(&mut fields, K::KIND)?;
     let regions = regions(&admin, &mut fields, K::KIND)?;
     if let Some(team) = team {
-        who.sees(team)?;
+        who.require_view(team)?;
     }
     if email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != now.email) {
         who.authorize(Action::ChangeEmail(&now, &ties))?;
@@ -229,28 +236,28 @@ pub(super) async fn update<K: OwnerKind>(
         version,
     };
     let keep = fields.flag("keep")?;
-    fields.done()?;
+    fields.finish()?;
     if let Some(role) = change.role.filter(|role| *role != now.role) {
-        may_give(&admin, &who, role)?;
+        authorize_role_grant(&admin, &who, role)?;
     }
     time_rules::check_keep(&who, keep)?;
     permissions::change_team_access(&admin, &who, &now, &change).await?;
     let changed = admin.identity.update_owner(K::KIND, &OwnerRef::Id(now.scope.id), &change, &who.actor).await?;
-    time_rules::hold(&admin, changed.scope, &change.limits, false, keep, &who).await?;
-    let mut shown = value!(shown(&changed));
+    time_rules::pin_limits(&admin, changed.scope, &change.limits, false, keep, &who).await?;
+    let mut shown = value!(to_json(&changed));
     super::unpriced::add_note(&admin, changed.scope, &mut shown).await;
     Ok(json(StatusCode::OK, &shown))
 }
 
 pub(super) async fn remove<K: OwnerKind>(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     Path(which): Path,
 ) -> Result<Response, AdminError> {
     if K::KIND == ScopeKind::Team {
-        who.root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
+        who.require_root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
     }
-    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
+    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::with_name(&which))?;
     permissions::change_owner(&admin, &who, &owner).await?;
     who.authorize(Action::RemoveUser(&owner))?;
     admin.keys.revoke(vec![Credential::Scope(owner.scope)], None).await?;
@@ -261,18 +268,18 @@ pub(super) async fn remove<K: OwnerKind>(
 
 /// `/api/v1/admin/audit`: lists who changed what, newest first.
 pub(super) async fn audit(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
-    let before = fields.whole("before", i64::MAX as u64)?;
-    fields.done()?;
+    let mut fields = Fields::from_query(request.uri())?;
+    let before = fields.unsigned("before", i64::MAX as u64)?;
+    fields.finish()?;
     let events = admin.identity.audit(before).await?;
-    let next = (events.len() == PAGE as usize).then(|| events.last().map(|event| event.id)).flatten();
+    let next = (events.len() == PAGE_SIZE as usize).then(|| events.last().map(|event| event.id)).flatten();
     let scopes: Vec<_> = events.iter().filter_map(|event| scope_by_id(&event.target_name)).collect();
     let names = admin.identity.names(&scopes).await;
     let events: Vec<Value> = events
         .iter()
         .map(|event| {
             let mut shown = serde_json::to_value(event).unwrap_or_default();
-            shown["at"] = moment(event.at).into();
+            shown["at"] = rfc3339(event.at).into();
             if let Some(name) = scope_by_id(&event.target_name).and_then(|scope| names.get(&scope)) {
                 shown["name"] = name.as_str().into();
             }
@@ -291,18 +298,18 @@ fn scope_by_id(noted: &str) -> Option<ledger::model::Scope> {
 }
 
 /// Returns the ID of the user that a field refers to.
-pub(super) async fn user_id(admin: &Admin, who: &Who, named: &str) -> Result<[u8; 16], AdminError> {
-    let user = named_owner(admin, ScopeKind::User, named).await?;
+pub(super) async fn user_id(admin: &Admin, who: &AdminPrincipal, named: &str) -> Result<[u8; 16], AdminError> {
+    let user = find_owner(admin, ScopeKind::User, named).await?;
     who.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
 }
 
 /// Returns the ID of the team that a field refers to.
 pub(super) async fn team_id(admin: &Admin, named: &str) -> Result<[u8; 16], AdminError> {
-    named_owner(admin, ScopeKind::Team, named).await.map(|team| team.scope.id)
+    find_owner(admin, ScopeKind::Team, named).await.map(|team| team.scope.id)
 }
 
 /// Returns the team that a key belongs to: its own team, or else its user's team.
-pub(super) async fn team_of(
+pub(super) async fn effective_team(
     admin: &Admin,
     team: Option<[u8; 16]>,
     user: Option<[u8; 16]>,
@@ -318,14 +325,14 @@ pub(super) async fn team_of(
     }
 }
 
-async fn named_owner(admin: &Admin, kind: ScopeKind, named: &str) -> Result<Owner, AdminError> {
+async fn find_owner(admin: &Admin, kind: ScopeKind, named: &str) -> Result<Owner, AdminError> {
     admin.identity.owner(kind, &OwnerRef::parse(named)).await.map_err(|error| match error {
         StoreError::NotFound(what) => AdminError::invalid(
             what,
             format!(
                 "There is no {what} named \"{named}\". Check the name with `gateway {what} list`, or create it with \
                  `gateway {what} create {}`.",
-                store::format::word(named)
+                store::format::shell_quote(named)
             ),
         ),
         error => error.into(),
@@ -344,21 +351,21 @@ fn role(fields: &mut Fields) -> Result<Option<Role>, AdminError> {
 }
 
 /// Reads the list parameters: the page cursor, the substring that names must contain, and the `used` flag.
-fn place(request: &Request) -> Result<(Option<[u8; 16]>, String, bool), AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
+fn list_params(request: &Request) -> Result<(Option<[u8; 16]>, String, bool), AdminError> {
+    let mut fields = Fields::from_query(request.uri())?;
     let after = fields.text("after")?;
     let part = fields.text("find")?.unwrap_or_default();
     let used = fields.flag("used")?;
-    fields.done()?;
+    fields.finish()?;
     let unknown = || AdminError::invalid("after", "must be an ID from the previous page");
     Ok((after.map(|after| parse_id(&after).ok_or_else(unknown)).transpose()?, part, used))
 }
 
-fn shown(owner: &Owner) -> Value {
+fn to_json(owner: &Owner) -> Value {
     let mut shown = value!({
-        "id": hex::encode(owner.scope.id), "name": owner.name, "version": owner.version, "created_at": moment(owner.created_at),
-        "updated_at": moment(owner.updated_at), "removed_at": owner.removed_at.map(moment),
-        "suspended_at": owner.suspended_at.map(moment), "profile": owner.profile, "tag": owner.tag,
+        "id": hex::encode(owner.scope.id), "name": owner.name, "version": owner.version, "created_at": rfc3339(owner.created_at),
+        "updated_at": rfc3339(owner.updated_at), "removed_at": owner.removed_at.map(rfc3339),
+        "suspended_at": owner.suspended_at.map(rfc3339), "profile": owner.profile, "tag": owner.tag,
     });
     if let Some(source) = &owner.source {
         shown["origin"] = source.origin.as_str().into();
@@ -379,11 +386,11 @@ fn shown(owner: &Owner) -> Value {
         shown["team_id"] = owner.team.map(hex::encode).into();
         shown["team"] = owner.team_name.as_deref().into();
         if let Some(until) = owner.signed_in_until {
-            shown["signed_in_until"] = moment(until).into();
+            shown["signed_in_until"] = rfc3339(until).into();
         }
     }
     for row in &LIMITS {
-        shown[row.name] = row.of(&owner.limits).into();
+        shown[row.name] = row.get(&owner.limits).into();
     }
     shown["soft_quotas"] = owner.limits.soft_quotas.names().collect();
     if let Some(zone) = owner.limits.time_zone.name() {

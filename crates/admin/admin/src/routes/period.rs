@@ -13,9 +13,13 @@ pub(super) fn period(fields: &mut Fields, calendar: &Calendar) -> Result<Period,
     let all = Period::default();
     let from = bound(fields, "from", calendar)?;
     let to = bound(fields, "to", calendar)?;
-    let month = whole(fields, "month", calendar, "must be a month, e.g. 2026-12")?;
-    let through =
-        whole(fields, "through", calendar, "must be the last day or month to include, e.g. 2026-12-31 or 2026-12")?;
+    let month = calendar_range(fields, "month", calendar, "must be a month, e.g. 2026-12")?;
+    let through = calendar_range(
+        fields,
+        "through",
+        calendar,
+        "must be the last day or month to include, e.g. 2026-12-31 or 2026-12",
+    )?;
     if month.is_some() && (from.is_some() || to.is_some() || through.is_some()) {
         return Err(AdminError::invalid("month", "cannot be combined with `from`, `to` or `through`"));
     }
@@ -30,7 +34,7 @@ pub(super) fn period(fields: &mut Fields, calendar: &Calendar) -> Result<Period,
 }
 
 /// Reads a day or a month as a half-open range.
-fn whole(
+fn calendar_range(
     fields: &mut Fields,
     field: &str,
     calendar: &Calendar,
@@ -56,7 +60,7 @@ pub(super) fn bound(fields: &mut Fields, field: &str, calendar: &Calendar) -> Re
         let format = "Use a date such as 2026-11-23, or a time such as 2026-11-23T10:00:00Z.";
         AdminError::invalid(field, format!("The `{field}` value is not a valid date or time. {format}"))
     };
-    moment(text.trim(), calendar).map(Some).ok_or_else(problem)
+    parse_bound(text.trim(), calendar).map(Some).ok_or_else(problem)
 }
 
 /// Reads a day or a time, if it is given, in microseconds of the wall clock. A day starts at midnight in the calendar's time zone.
@@ -65,7 +69,7 @@ pub(super) fn instant(fields: &mut Fields, field: &str, calendar: &Calendar) -> 
 }
 
 /// Parses a day or a time for every admin route. Text without an offset is in the calendar's time zone.
-pub(super) fn moment(text: &str, calendar: &Calendar) -> Option<Bound> {
+pub(super) fn parse_bound(text: &str, calendar: &Calendar) -> Option<Bound> {
     if let Ok(day) = Date::strptime("%Y-%m-%d", text) {
         let wall_us = calendar.wall_us(day.to_datetime(time(0, 0, 0, 0)))?;
         return Some(Bound { wall_us, day: Some(calendar.windows(wall_us).day) });
@@ -89,10 +93,10 @@ mod tests {
 
     #[test]
     fn dates_and_times_default_to_the_quota_time_zone() {
-        let berlin = Calendar::of("Europe/Berlin").unwrap();
+        let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
         let at = |text: &str| u64::try_from(text.parse::<Timestamp>().unwrap().as_microsecond()).unwrap();
         let midnight = Bound { wall_us: at("2026-11-22T23:00:00Z"), day: Some(20_780) };
-        assert_eq!(moment("2026-11-23", &berlin), Some(midnight));
+        assert_eq!(parse_bound("2026-11-23", &berlin), Some(midnight));
         let ten = at("2026-11-23T10:00:00Z");
         for (text, expected) in [
             ("2026-11-23T10:00:00Z", Some(ten)),
@@ -106,7 +110,7 @@ mod tests {
             ("2026-13-01", None),
             ("1800-01-01", None),
         ] {
-            assert_eq!(moment(text, &berlin), expected.map(Bound::at), "{text}");
+            assert_eq!(parse_bound(text, &berlin), expected.map(Bound::at), "{text}");
         }
     }
 }

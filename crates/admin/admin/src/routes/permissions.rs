@@ -1,7 +1,7 @@
-//! Loads the facts that an authorization decision depends on, and passes them to [`Who::authorize`].
+//! Loads the facts that an authorization decision depends on, and passes them to [`AdminPrincipal::authorize`].
 
 use super::Admin;
-use super::principal::{Action, Who};
+use super::principal::{Action, AdminPrincipal};
 use crate::error::AdminError;
 use ledger::model::ScopeKind;
 use store::identity::{Key, Owner, OwnerChange, Role, UserTies};
@@ -9,7 +9,7 @@ use store::identity::{Key, Owner, OwnerChange, Role, UserTies};
 const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend an admin's team or change an admin's allowed IPs.";
 
 /// Authorizes any change of a user or a team, and returns the user's ties if they matter for the caller's role.
-pub(super) async fn change_owner(admin: &Admin, who: &Who, owner: &Owner) -> Result<UserTies, AdminError> {
+pub(super) async fn change_owner(admin: &Admin, who: &AdminPrincipal, owner: &Owner) -> Result<UserTies, AdminError> {
     let ties = match who.role == Role::TeamLead && owner.scope.kind == ScopeKind::User {
         true => admin.identity.user_ties(owner.scope.id).await?,
         false => UserTies::default(),
@@ -19,9 +19,9 @@ pub(super) async fn change_owner(admin: &Admin, who: &Who, owner: &Owner) -> Res
 }
 
 /// Authorizes any change of a key.
-pub(super) async fn change_key(admin: &Admin, who: &Who, key: &Key) -> Result<(), AdminError> {
+pub(super) async fn change_key(admin: &Admin, who: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     who.authorize(Action::ChangeKey(&key.caller))?;
-    match key.caller.user.filter(|_| who.role == Role::TeamLead && key.is_of_sign_in()) {
+    match key.caller.user.filter(|_| who.role == Role::TeamLead && key.is_sign_in()) {
         Some(user) => who.authorize(Action::ChangeSignInKey(&admin.identity.user_ties(user).await?)),
         None => Ok(()),
     }
@@ -30,7 +30,7 @@ pub(super) async fn change_key(admin: &Admin, who: &Who, key: &Key) -> Result<()
 /// Authorizes a change of a team that also decides whether its members can use the admin routes.
 pub(super) async fn change_team_access(
     admin: &Admin,
-    who: &Who,
+    who: &AdminPrincipal,
     team: &Owner,
     change: &OwnerChange,
 ) -> Result<(), AdminError> {
@@ -44,12 +44,16 @@ pub(super) async fn change_team_access(
         changes_access |= profile.map(|profile| profile.allowed_ips).unwrap_or_default() != team.profile_allowed_ips;
     }
     if changes_access && admin.identity.team_has_admin(team.scope.id).await? {
-        return who.root(ADMINS_AFFECTED);
+        return who.require_root(ADMINS_AFFECTED);
     }
     Ok(())
 }
 
 /// Authorizes a change of a profile's IP allow-list.
-pub(super) async fn change_profile_access(admin: &Admin, who: &Who, profile: &str) -> Result<(), AdminError> {
-    if admin.identity.profile_has_admin(profile).await? { who.root(ADMINS_AFFECTED) } else { Ok(()) }
+pub(super) async fn change_profile_access(
+    admin: &Admin,
+    who: &AdminPrincipal,
+    profile: &str,
+) -> Result<(), AdminError> {
+    if admin.identity.profile_has_admin(profile).await? { who.require_root(ADMINS_AFFECTED) } else { Ok(()) }
 }

@@ -27,10 +27,10 @@ pub(super) async fn show(
 
 /// Returns the cluster's current pools. With `stale=true`, returns this node's copy without contacting other nodes.
 async fn pools(admin: &Admin, uri: &Uri) -> Result<Vec<PoolView>, AdminError> {
-    let mut query = Fields::of_query(uri)?;
+    let mut query = Fields::from_query(uri)?;
     let stale = query.flag("stale")?;
-    query.done()?;
-    if stale { Ok(admin.capacity.list_known_pools().await) } else { admin.capacity.list_pools().await }
+    query.finish()?;
+    if stale { Ok(admin.capacity.list_local_pools().await) } else { admin.capacity.list_pools().await }
 }
 
 pub(super) async fn set(
@@ -46,7 +46,7 @@ pub(super) async fn set(
         return Err(AdminError::invalid("model", problem));
     }
     let (head, body) = request.into_parts();
-    let mut fields = Fields::of_body(body).await?;
+    let mut fields = Fields::from_body(body).await?;
     let version = version(&mut fields, &head.headers)?;
     let change = read(fields)?;
     let view = admin.capacity.set_pool(pool, change, version).await?;
@@ -83,7 +83,7 @@ pub(super) fn read(mut fields: Fields) -> Result<PoolChange, AdminError> {
         keep: None,
     };
     let keep = fields.flag("keep")?;
-    fields.done()?;
+    fields.finish()?;
     if change == PoolChange::default() {
         return Err(AdminError::invalid("body", "Specify at least one limit to change."));
     }

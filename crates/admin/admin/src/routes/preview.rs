@@ -7,34 +7,38 @@ mod changes;
 pub(super) mod comparison;
 
 use super::fields::Fields;
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use super::{Admin, relative_time};
 use crate::error::{AdminError, json};
-use crate::format::{listed, several};
-use crate::reports::replays::{Outcome, Scenario, Today};
+use crate::format::{join_list, several};
+use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use changes::Changes;
-use comparison::{Compared, by_key, summary};
+use comparison::{ReplayComparison, group_by_key, summary};
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
-use replay::{Guesses, Stream};
+use replay::{EstimateBias, Stream};
 use serde_json::{Value, json as value};
 use std::collections::{BTreeMap, BTreeSet};
-use store::format::moment;
+use store::format::rfc3339;
 
 /// The default number of days to replay.
-pub(super) const DAYS: u64 = 7;
+pub(super) const DEFAULT_DAYS: u64 = 7;
 const CHANGES_MAX: usize = 100;
 /// The maximum number of keys that are listed individually.
 const KEYS_MAX: usize = 500;
 
-pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+pub(super) async fn preview(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let asked = fields.objects("changes")?;
-    let most = fields.whole("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = relative_time::time(&admin, &mut fields, Some(DAYS))?;
-    fields.done()?;
+    let most = fields.unsigned("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
+    let time = relative_time::read_range(&admin, &mut fields, Some(DEFAULT_DAYS))?;
+    fields.finish()?;
     if !(1..=CHANGES_MAX).contains(&asked.len()) {
         return Err(AdminError::invalid(
             "changes",
@@ -43,7 +47,7 @@ pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Reque
             ),
         ));
     }
-    let today = admin.replays.today();
+    let today = admin.replays.current_limits();
     let team = who.team()?;
     let mut changes =
         Changes { admin: &admin, who: &who, today: &today, scenario: Scenario::default(), left_out: Vec::new() };
@@ -53,54 +57,56 @@ pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Reque
     let scenarios = [Scenario::default(), changes.scenario];
     let left_out = changes.left_out;
     let outcome = admin.replays.run(&today, &scenarios, (time.clone(), most)).await?;
-    let mut keys = of_two_runs(&outcome, team);
+    let mut keys = compare_runs(&outcome, team);
     // A replay that runs in steps takes too long to repeat.
-    if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.leans_on_guesses()) {
-        let extremes = [Guesses::Shorter, Guesses::Longer].map(|guesses| Scenario { guesses, ..scenarios[1].clone() });
+    if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.depends_on_estimates()) {
+        let extremes =
+            [EstimateBias::Shorter, EstimateBias::Longer].map(|guesses| Scenario { guesses, ..scenarios[1].clone() });
         let again = admin.replays.run(&today, &extremes, (time, most)).await?;
-        let mut again: BTreeMap<_, _> = of_two_runs(&again, team).into_iter().collect();
+        let mut again: BTreeMap<_, _> = compare_runs(&again, team).into_iter().collect();
         for (id, key) in &mut keys {
             key.at_extremes = again.remove(id).map(|both| [both.today, both.changed]);
         }
     }
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
-    let named: Vec<(String, &Compared)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
-    let all = Compared::sum(keys.iter().map(|(_, key)| key));
+    let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
+    let all = ReplayComparison::sum(keys.iter().map(|(_, key)| key));
     let lines = keys.iter().zip(&named).take(KEYS_MAX).map(|((id, key), (name, _))| {
-        let mut shown = key.shown();
+        let mut shown = key.to_json();
         (shown["key_id"], shown["key"]) = (hex::encode(id).into(), name.as_str().into());
         shown
     });
-    let is_touched = |stream: &Stream| (team.is_none() || stream.who.team == team) && touches(&scenarios[1], stream);
+    let is_touched =
+        |stream: &Stream| (team.is_none() || stream.who.team == team) && affects_stream(&scenarios[1], stream);
     let streams = outcome.recorded.streams.iter().zip(&outcome.recorded.tallies);
     let touched: u64 = streams.filter(|(stream, _)| is_touched(stream)).map(|(_, tally)| tally.requests).sum();
-    let mut notes = doubts(&named);
+    let mut notes = mismatch_notes(&named);
     if !left_out.is_empty() {
         notes.push(format!(
             "The preview ignores changes to {}, because it cannot simulate them.",
-            listed(&left_out, 10)
+            join_list(&left_out, 10)
         ));
     }
-    let open: Vec<String> = named.iter().filter(|(_, key)| !key.is_close()).map(|(name, _)| name.clone()).collect();
+    let open: Vec<String> = named.iter().filter(|(_, key)| !key.is_precise()).map(|(name, _)| name.clone()).collect();
     if !open.is_empty() {
         notes.push(format!(
             "The results for {} are approximate. They depend heavily on estimated response sizes, on exact timing, or \
              on a few requests with long waits.",
-            listed(&open, 5)
+            join_list(&open, 5)
         ));
     }
-    notes.extend(team.is_none().then(|| guesses(&outcome, &today, &scenarios[1])).into_iter().flatten());
+    notes.extend(team.is_none().then(|| assumption_notes(&outcome, &today, &scenarios[1])).into_iter().flatten());
     let shown = value!({
-        "from": moment(outcome.time.start), "to": moment(outcome.time.end), "summary": summary(&all, &named), "notes": notes,
+        "from": rfc3339(outcome.time.start), "to": rfc3339(outcome.time.end), "summary": summary(&all, &named), "notes": notes,
         "is_confirmed": named.iter().all(|(_, key)| key.is_confirmed()), "is_close": open.is_empty(),
-        "requests_touched": touched, "all": all.shown(),
+        "requests_touched": touched, "all": all.to_json(),
         "keys": lines.collect::<Vec<Value>>(), "more_keys": keys.len().saturating_sub(KEYS_MAX),
     });
     Ok(json(StatusCode::OK, &shown))
 }
 
-fn of_two_runs(outcome: &Outcome, team: Option<[u8; 16]>) -> Vec<([u8; 16], Compared)> {
-    by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team)
+fn compare_runs(outcome: &Outcome, team: Option<[u8; 16]>) -> Vec<([u8; 16], ReplayComparison)> {
+    group_by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team)
 }
 
 /// Returns the names of keys in the given order. A deleted key is represented by its ID.
@@ -111,7 +117,7 @@ pub(super) async fn key_names(admin: &Admin, ids: impl Iterator<Item = [u8; 16]>
 }
 
 /// Returns whether a scenario may change the limits that apply to a stream's own requests.
-fn touches(scenario: &Scenario, stream: &Stream) -> bool {
+fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
     let is_of_pool =
         |label: &str| label.strip_prefix(&*stream.pool).is_some_and(|rest| rest.is_empty() || rest.starts_with('@'));
     !scenario.rules.is_empty()
@@ -121,19 +127,19 @@ fn touches(scenario: &Scenario, stream: &Stream) -> bool {
 }
 
 /// Returns a note that lists the keys for which the replay under the current limits does not match what happened.
-pub(super) fn doubts(keys: &[(String, &Compared)]) -> Vec<String> {
+pub(super) fn mismatch_notes(keys: &[(String, &ReplayComparison)]) -> Vec<String> {
     let unsure: Vec<String> =
         keys.iter().filter(|(_, key)| !key.is_confirmed()).map(|(name, _)| name.clone()).collect();
     let doubt = format!(
         "The results for {} may be unreliable, because a replay with the current limits does not match what actually \
          happened. The limits may have been different at the time, or a node or provider may have failed.",
-        listed(&unsure, 5)
+        join_list(&unsure, 5)
     );
     (!unsure.is_empty()).then_some(doubt).into_iter().collect()
 }
 
 /// Returns notes about the assumptions that a replay makes.
-pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> Vec<String> {
+pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenario: &Scenario) -> Vec<String> {
     let recorded = &outcome.recorded;
     let mut notes = Vec::new();
     for (count, said) in [
@@ -163,7 +169,7 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
         notes.push(format!(
             "The preview assumes that the replicas of {} always have free capacity, so it does not include time spent \
              waiting for a replica.",
-            listed(&of_replicas, 5)
+            join_list(&of_replicas, 5)
         ));
     }
     let summed: Vec<String> =
@@ -171,7 +177,7 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
     if !summed.is_empty() {
         notes.push(format!(
             "For {}, the preview adds up the limits of all targets and ignores their schedules.",
-            listed(&summed, 5)
+            join_list(&summed, 5)
         ));
     }
     if outcome.step_us > 0 {

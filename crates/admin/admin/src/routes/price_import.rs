@@ -3,8 +3,8 @@
 
 use super::Admin;
 use super::fields::Fields;
-use super::prices::{learn, read, shown};
-use super::principal::Who;
+use super::prices::{read, reload, to_json};
+use super::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -19,21 +19,25 @@ use store::identity::Actor;
 const BODY_MAX: usize = 64 << 20;
 
 /// A model's current price.
-struct PriceNow {
+struct CurrentPrice {
     price: Price,
     from: Option<u64>,
     is_imported: bool,
 }
 
-pub(super) async fn import(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+pub(super) async fn import(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let replace = fields.flag("replace")?;
     let dry_run = fields.flag("dry_run")?;
     let mut asked = BTreeMap::new();
     for mut fields in fields.objects("prices")? {
         let model = fields.text("model")?.ok_or_else(|| AdminError::invalid("model", "is required"))?;
         let price = read(&mut fields)?;
-        fields.done()?;
+        fields.finish()?;
         let price = price.complete()?;
         if asked.insert(model.clone(), price).is_some() {
             return Err(AdminError::invalid(
@@ -42,14 +46,14 @@ pub(super) async fn import(State(admin): State<Admin>, who: Who, request: Reques
             ));
         }
     }
-    fields.done()?;
-    let changes = put(&admin, asked, Choice { replace, dry_run, held: None }, &who.actor).await?;
+    fields.finish()?;
+    let changes = put(&admin, asked, ImportOptions { replace, dry_run, held: None }, &who.actor).await?;
     Ok(json(StatusCode::OK, &value!({ "changes": changes, "dry_run": dry_run })))
 }
 
 /// The options for handling prices that differ.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Choice {
+pub(super) struct ImportOptions {
     /// Whether manually set prices are also replaced.
     pub(super) replace: bool,
     /// Whether to report the changes without applying them.
@@ -62,13 +66,13 @@ pub(super) struct Choice {
 pub(super) async fn put(
     admin: &Admin,
     mut asked: BTreeMap<String, Price>,
-    choice: Choice,
+    choice: ImportOptions,
     actor: &Actor,
 ) -> Result<Vec<Value>, AdminError> {
-    let now = in_force(admin).await?;
+    let now = active_prices(admin).await?;
     let at = wall_us();
     let mut changes = Vec::new();
-    let served = admin.prices.served();
+    let served = admin.prices.served_models();
     // A target's first price would override its model's price.
     let set_for_model = |name: &str| {
         let model = &served.iter().find(|served| served.has_target(name))?.model;
@@ -80,24 +84,24 @@ pub(super) async fn put(
             None => "new",
             Some(before) if before.price == *price => "unchanged",
             Some(before) if !before.is_imported && !choice.replace => "kept",
-            Some(before) if choice.held.is_some_and(|percent| moves(&before.price, price, percent)) => "held",
+            Some(before) if choice.held.is_some_and(|percent| differs_by_over(&before.price, price, percent)) => "held",
             Some(_) => "changed",
         };
-        let before = before.map(|before| shown(model, &before.price, before.from));
-        let after = (change != "unchanged").then(|| shown(model, price, Some(at)));
+        let before = before.map(|before| to_json(model, &before.price, before.from));
+        let after = (change != "unchanged").then(|| to_json(model, price, Some(at)));
         changes.push(value!({ "model": model, "change": change, "before": before, "catalogue": after }));
         ["new", "changed"].contains(&change)
     });
     if !choice.dry_run && !asked.is_empty() {
         admin.identity.import_prices(&asked, at, actor).await?;
-        learn(admin).await;
+        reload(admin).await;
     }
     Ok(changes)
 }
 
 /// Returns whether a price rises or falls by more than `percent` percent. Catalogs are occasionally wrong by a factor
 /// of ten.
-fn moves(before: &Price, after: &Price, percent: u64) -> bool {
+fn differs_by_over(before: &Price, after: &Price, percent: u64) -> bool {
     [(1_000, 0), (0, 1_000)].into_iter().any(|(input, output)| {
         let cost = |price: &Price| u128::from(price.spend(input, output).cost_nano_usd);
         cost(before).abs_diff(cost(after)) * 100 > cost(before) * u128::from(percent)
@@ -106,14 +110,14 @@ fn moves(before: &Price, after: &Price, percent: u64) -> bool {
 
 /// Returns the prices in effect. For each model, this is the newest database price that has taken effect, or else the
 /// configured price.
-async fn in_force(admin: &Admin) -> Result<HashMap<String, PriceNow>, AdminError> {
-    let configured = admin.prices.of_configuration().iter();
+async fn active_prices(admin: &Admin) -> Result<HashMap<String, CurrentPrice>, AdminError> {
+    let configured = admin.prices.configured_prices().iter();
     let configured = configured.filter(|(_, price)| price.is_known());
-    let own = |price: &Price| PriceNow { price: price.clone(), from: None, is_imported: false };
+    let own = |price: &Price| CurrentPrice { price: price.clone(), from: None, is_imported: false };
     let mut now: HashMap<_, _> = configured.map(|(model, price)| (model.clone(), own(price))).collect();
     let begun = wall_us();
     for row in admin.identity.prices().await?.into_iter().filter(|row| row.valid_from <= begun) {
-        let price = PriceNow { price: row.price, from: Some(row.valid_from), is_imported: row.is_imported };
+        let price = CurrentPrice { price: row.price, from: Some(row.valid_from), is_imported: row.is_imported };
         now.insert(row.model, price);
     }
     Ok(now)

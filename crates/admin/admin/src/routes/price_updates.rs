@@ -3,8 +3,8 @@
 
 use super::Admin;
 use super::fields::Fields;
-use super::price_import::{Choice, put};
-use super::principal::Who;
+use super::price_import::{ImportOptions, put};
+use super::principal::AdminPrincipal;
 use crate::download;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -17,7 +17,7 @@ use std::time::Duration;
 use store::identity::Actor;
 
 /// The change, in percent, above which a price update needs approval.
-const HELD_FROM: u64 = 50;
+const APPROVAL_PERCENT: u64 = 50;
 
 /// The finding kind for a price update that needs approval.
 const FINDING: &str = "price_held";
@@ -26,11 +26,11 @@ const FINDING: &str = "price_held";
 const BYTES_MAX: usize = 64 << 20;
 
 /// The timeout for downloading the catalog.
-const WITHIN: Duration = Duration::from_secs(60);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The delay before the first update, and before the first retry of a failed update.
-const FIRST: Duration = Duration::from_secs(30);
-const FIRST_RETRY: Duration = Duration::from_secs(60);
+const INITIAL_DELAY: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Starts the job with which the leader updates prices from the catalog, if one is configured.
@@ -39,27 +39,31 @@ pub(super) fn start(admin: &Admin) {
         return;
     }
     let interval = HOUR.saturating_mul(u32::try_from(admin.price_catalogue.every_hours).unwrap_or(24));
-    let schedule = Schedule::every(interval).first_after(FIRST).retry(FIRST_RETRY, interval);
+    let schedule = Schedule::every(interval).first_after(INITIAL_DELAY).retry(INITIAL_BACKOFF, interval);
     let job = Job::new("price-catalog").leader_only().needs_database();
     admin.app.jobs().schedule(job, schedule, admin.clone(), |admin| {
         Box::pin(async move {
             let changes = update(admin, false, &Actor::node()).await?;
-            tracing::info!(changes = set(&changes), "compared prices with the catalog");
+            tracing::info!(changes = count_applied(&changes), "compared prices with the catalog");
             Ok(())
         })
     });
 }
 
-fn set(changes: &[Value]) -> usize {
+fn count_applied(changes: &[Value]) -> usize {
     changes.iter().filter(|change| ["new", "changed"].iter().any(|word| change["change"] == *word)).count()
 }
 
 /// `POST /api/v1/admin/price-updates`: updates prices from the catalog now. With `accept`, also applies the changes
 /// that need approval.
-pub(super) async fn now(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+pub(super) async fn update_now(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let accept = fields.flag("accept")?;
-    fields.done()?;
+    fields.finish()?;
     if admin.price_catalogue.url.is_empty() {
         let problem = "No price catalog is configured. Set `price_catalogue.url`, or import a file with `gateway \
             model price import FILE`.";
@@ -70,16 +74,17 @@ pub(super) async fn now(State(admin): State<Admin>, who: Who, request: Request) 
 }
 
 async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<Value>, AdminError> {
-    let text = download::text(&admin.price_catalogue.url, WITHIN, BYTES_MAX)
+    let text = download::fetch_text(&admin.price_catalogue.url, DOWNLOAD_TIMEOUT, BYTES_MAX)
         .await
         .map_err(|why| AdminError::Unavailable(format!("the price catalog ({why})")))?;
-    let served = serde_json::to_value(admin.prices.served()).and_then(serde_json::from_value::<Vec<ServedModel>>);
+    let served =
+        serde_json::to_value(admin.prices.served_models()).and_then(serde_json::from_value::<Vec<ServedModel>>);
     let served = served.map_err(|_| AdminError::Internal)?;
     // The catalog is large and is parsed in full, so use a blocking thread.
-    let selected = tokio::task::spawn_blocking(move || Selection::of_served(&Catalogue::of(&text)?, &served)).await;
+    let selected = tokio::task::spawn_blocking(move || Selection::for_served(&Catalogue::parse(&text)?, &served)).await;
     let selected = selected.map_err(|_| AdminError::Internal)?;
     let selected = selected.map_err(|why| AdminError::Unavailable(format!("a valid price catalog ({why})")))?;
-    let choice = Choice { held: (!accept).then_some(HELD_FROM), ..Choice::default() };
+    let choice = ImportOptions { held: (!accept).then_some(APPROVAL_PERCENT), ..ImportOptions::default() };
     let changes = put(admin, selected.prices, choice, actor).await?;
     let held = changes.iter().filter(|change| change["change"] == "held");
     let sentence = |change: &Value| {

@@ -1,7 +1,7 @@
 //! `/api/v1/admin/prices`: prices by model or pool.
 
 use super::fields::{Fields, PathName};
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use super::{Admin, builtin_prices, corrections};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -10,21 +10,21 @@ use base::clock::wall_us;
 use gateway_config::prices::{ImagePrice, OPTIONAL_PRICES, Price, Rate, ServiceClass};
 use http::StatusCode;
 use serde_json::{Value, json as value};
-use store::format::moment;
+use store::format::rfc3339;
 use store::identity::StoredPrice;
 
 /// Lists all prices that were ever set in the database, the configured prices, and the models without a price.
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
     let stored = admin.identity.prices().await?;
     let stored = stored.iter().map(|row| {
-        let mut shown = shown(&row.model, &row.price, Some(row.valid_from));
+        let mut shown = to_json(&row.model, &row.price, Some(row.valid_from));
         shown["imported"] = row.is_imported.into();
         shown
     });
-    let configured = admin.prices.of_configuration().iter().map(|(model, price)| shown(model, price, None));
-    let prices: Vec<Value> = stored.chain(configured).chain(builtin_prices::in_effect(&admin)).collect();
-    let without_price = admin.prices.without_price();
-    let served = admin.prices.served();
+    let configured = admin.prices.configured_prices().iter().map(|(model, price)| to_json(model, price, None));
+    let prices: Vec<Value> = stored.chain(configured).chain(builtin_prices::active_prices(&admin)).collect();
+    let without_price = admin.prices.unpriced_models();
+    let served = admin.prices.served_models();
     let setting = admin.identity.list_price_setting().await?;
     let builtin = value!({ "enabled": setting.is_enabled, "set_by_admin": setting.is_explicit });
     Ok(json(
@@ -35,22 +35,22 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
 
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(model): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let price = read(&mut fields)?;
     let from = super::period::instant(&mut fields, "from", admin.calendar())?;
     let is_preview = fields.flag("dry_run")?;
-    fields.done()?;
+    fields.finish()?;
     let is_past = from.is_some_and(|from| from < wall_us());
     let new =
         StoredPrice { model, price: price.complete()?, valid_from: from.unwrap_or_else(wall_us), is_imported: false };
     let history = corrections::history(&admin).await?;
-    let mut shown = shown(&new.model, &new.price, Some(new.valid_from));
-    let mut notes: Vec<String> = unserved(&admin, &new.model).into_iter().collect();
-    let may_correct = admin.needs_upgrade("price corrections for past requests");
+    let mut shown = to_json(&new.model, &new.price, Some(new.valid_from));
+    let mut notes: Vec<String> = unserved_warning(&admin, &new.model).into_iter().collect();
+    let may_correct = admin.require_upgrade("price corrections for past requests");
     if is_past {
         notes.extend(may_correct.as_ref().err().map(ToString::to_string));
         notes.extend(corrections::notes(&admin, &history, &new).await?);
@@ -58,12 +58,12 @@ pub(super) async fn set(
     if is_preview {
         shown["preview"] = corrections::preview(&admin, history, new).await?;
     } else {
-        let before = history.of(&[&new.model], new.valid_from).map(|(_, price)| price);
+        let before = history.price_at(&[&new.model], new.valid_from).map(|(_, price)| price);
         if let Some(id) = admin.identity.replace_price(&new, before, is_past && may_correct.is_ok(), &who.actor).await?
         {
             shown["correction"] = id.into();
         }
-        learn(&admin).await;
+        reload(&admin).await;
     }
     if !notes.is_empty() {
         shown["notes"] = notes.into();
@@ -72,25 +72,25 @@ pub(super) async fn set(
 }
 
 /// Returns a warning if a price matches nothing that is served, by either model name or upstream name.
-fn unserved(admin: &Admin, model: &str) -> Option<String> {
-    let served = admin.prices.served();
-    let is_upstream = served.iter().any(|served| served.is_called(model) || served.has_target(model));
+fn unserved_warning(admin: &Admin, model: &str) -> Option<String> {
+    let served = admin.prices.served_models();
+    let is_upstream = served.iter().any(|served| served.has_upstream_name(model) || served.has_target(model));
     admin.unknown_model(model).filter(|_| !is_upstream)
 }
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(model): PathName,
 ) -> Result<Response, AdminError> {
-    admin.identity.remove_price(&model, &who.actor).await.map_err(AdminError::naming(&model))?;
-    learn(&admin).await;
+    admin.identity.remove_price(&model, &who.actor).await.map_err(AdminError::with_name(&model))?;
+    reload(&admin).await;
     Ok(json(StatusCode::OK, &value!({ "model": model, "removed": true })))
 }
 
 /// Reloads the prices so that a change takes effect on this node immediately. Other nodes apply the change when they
 /// next read the database.
-pub(super) async fn learn(admin: &Admin) {
+pub(super) async fn reload(admin: &Admin) {
     if let Err(error) = admin.prices.refresh(&admin.identity).await {
         tracing::warn!(%error, "failed to reload prices, so the new price is not in effect on this node yet");
     }
@@ -142,7 +142,7 @@ fn image(mut fields: Fields) -> Result<ImagePrice, AdminError> {
             .limit("nano_usd")?
             .ok_or_else(|| AdminError::invalid("images", "Every entry in `images` must have a `nano_usd` price."))?,
     };
-    fields.done()?;
+    fields.finish()?;
     Ok(image)
 }
 
@@ -160,14 +160,14 @@ fn rate(mut fields: Fields) -> Result<Rate, AdminError> {
         cache_write_nano_usd_per_1k: limit("cache_write_nano_usd_per_1k")?,
         cache_write_1h_nano_usd_per_1k: limit("cache_write_1h_nano_usd_per_1k")?,
     };
-    fields.done()?;
+    fields.finish()?;
     Ok(rate)
 }
 
-pub(super) fn shown(model: &str, price: &Price, from: Option<u64>) -> Value {
+pub(super) fn to_json(model: &str, price: &Price, from: Option<u64>) -> Value {
     let mut shown = serde_json::to_value(price).expect("a price is a plain struct");
     shown["model"] = model.into();
-    shown["from"] = from.map(moment).into();
+    shown["from"] = from.map(rfc3339).into();
     shown["source"] = if from.is_some() { "database" } else { "configuration" }.into();
     shown
 }

@@ -1,16 +1,16 @@
-//! Decides what the caller of an operator route can do. [`Who::authorize`] is the only function that grants an action.
+//! Decides what the caller of an operator route can do. [`AdminPrincipal::authorize`] is the only function that grants an action.
 
 use super::route::Access;
 use crate::error::AdminError;
 use ledger::model::{Priority, ScopeKind};
 use std::sync::Arc;
-use store::identity::{Actor, Caller, Key, ModelPatterns, Once, Owner, Role, RouteGroup, UserTies};
+use store::identity::{Actor, Caller, IdempotentRequest, Key, ModelPatterns, Owner, Role, RouteGroup, UserTies};
 
-const ONCE_CHARS_MAX: usize = 255;
+const IDEMPOTENCY_CHARS_MAX: usize = 255;
 
 /// An authenticated caller, with the role that it has on the current route.
 #[derive(Clone, Debug)]
-pub(super) struct Who {
+pub(super) struct AdminPrincipal {
     /// The caller's role, which is `GatewayUser` if the credential has no access to the admin routes.
     pub(super) role: Role,
     pub(super) actor: Actor,
@@ -64,7 +64,7 @@ fn require(is_allowed: bool, message: &str) -> Result<(), AdminError> {
     if is_allowed { Ok(()) } else { Err(AdminError::Forbidden(message.to_owned())) }
 }
 
-impl Who {
+impl AdminPrincipal {
     /// Returns `Ok` if the caller can perform the action.
     pub(super) fn authorize(&self, action: Action<'_>) -> Result<(), AdminError> {
         let is_lead = self.role == Role::TeamLead;
@@ -76,7 +76,7 @@ impl Who {
                 "As a team lead, you can only access your own team and its users and keys.",
             ),
             Action::IssueKeyFor(owner) => self.check_owner(owner),
-            Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_ties(ties)),
+            Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_memberships(ties)),
             Action::ChangeEmail(user, ties) => {
                 let is_leads_address = user.email.is_none() || user.email_set_by == Some(Role::TeamLead);
                 let is_unclaimed = !user.is_linked && user.role == Role::GatewayUser && !ties.has_admin_keys;
@@ -103,10 +103,10 @@ impl Who {
             ),
             Action::GrantScope(..) => Ok(()),
             Action::ChangeKey(key) => self.check_key(key),
-            Action::ChangeSignInKey(ties) => self.check_ties(ties),
+            Action::ChangeSignInKey(ties) => self.check_memberships(ties),
             // The user's next sign-in would create the key again, without the admin's restrictions.
             Action::RevokeKey(key) => require(
-                !is_lead || !key.is_of_sign_in() || key.admin_settings.is_empty(),
+                !is_lead || !key.is_sign_in() || key.admin_settings.is_empty(),
                 "An admin set restrictions on this sign-in key. Suspend it, or ask an admin to revoke it.",
             ),
             Action::ReissueKey(key, default_priority) => {
@@ -124,7 +124,7 @@ impl Who {
                 let own = self.own_key()?;
                 let message = "The key that you want to rotate has more permissions than the key you are using. Sign \
                     in to rotate it.";
-                require(is_owner_or_same(own, key) || is_within(key, own, default_priority), message)
+                require(is_owner_or_same(own, key) || is_within_rights(key, own, default_priority), message)
             }
             Action::ChooseTeam => require(
                 !self.own_key()?.has_fixed_team(),
@@ -161,7 +161,7 @@ impl Who {
     /// Checks that the caller can change a user or team. Only a root admin can change an admin, and a lead can change
     /// only members of the lead's own team.
     fn check_owner(&self, owner: &Owner) -> Result<(), AdminError> {
-        self.sees_owner(owner)?;
+        self.require_view_owner(owner)?;
         let is_lead = self.role == Role::TeamLead;
         require(
             !is_lead || owner.scope.kind != ScopeKind::Team,
@@ -174,7 +174,7 @@ impl Who {
 
     /// Checks that a lead changes only users who belong to no other team, because a change to a user affects all of the
     /// user's teams.
-    fn check_ties(&self, ties: &UserTies) -> Result<(), AdminError> {
+    fn check_memberships(&self, ties: &UserTies) -> Result<(), AdminError> {
         require(
             self.team()?.is_none_or(|own| ties.teams.iter().all(|team| *team == own)),
             "This user also belongs to another team. Change the user's keys in your team instead, or ask an admin.",
@@ -184,7 +184,7 @@ impl Who {
     /// Checks that the caller can change a key. Only a root admin can change an admin's key. A lead cannot change a key
     /// that has access to the admin routes.
     fn check_key(&self, key: &Caller) -> Result<(), AdminError> {
-        self.sees(key.team)?;
+        self.require_view(key.team)?;
         let opens_admin_routes = key.scopes.allows(RouteGroup::Admin);
         let needs_root = match key.role {
             Some(Role::TeamLead | Role::Auditor | Role::Finance) => opens_admin_routes && self.role == Role::TeamLead,
@@ -205,7 +205,7 @@ impl Who {
         } else {
             !opens_admin_routes && key.caller.team == own.caller.team
         };
-        let is_own = key.caller.user == own.caller.user && !key.is_of_sign_in() && is_reachable;
+        let is_own = key.caller.user == own.caller.user && !key.is_sign_in() && is_reachable;
         is_own.then_some(()).ok_or_else(|| {
             AdminError::Unknown(
                 "You do not have an API key with this name or ID. Run `gateway me keys` to see your keys.".to_owned(),
@@ -233,24 +233,29 @@ impl Who {
     }
 
     /// Authorizes [`Action::RootOnly`].
-    pub(super) fn root(&self, message: &str) -> Result<(), AdminError> {
+    pub(super) fn require_root(&self, message: &str) -> Result<(), AdminError> {
         self.authorize(Action::RootOnly(message))
     }
 
     /// Authorizes [`Action::View`].
-    pub(super) fn sees(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
+    pub(super) fn require_view(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
         self.authorize(Action::View(team))
     }
 
     /// Authorizes [`Action::View`] for a user or a team.
-    pub(super) fn sees_owner(&self, owner: &Owner) -> Result<(), AdminError> {
-        self.sees(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
+    pub(super) fn require_view_owner(&self, owner: &Owner) -> Result<(), AdminError> {
+        self.require_view(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
     }
 
     /// Returns the request's idempotency token, if the request has an `Idempotency-Key` header.
-    pub(super) fn once(&self, headers: &http::HeaderMap, route: &str, body: &[u8]) -> Result<Option<Once>, AdminError> {
+    pub(super) fn idempotency_token(
+        &self,
+        headers: &http::HeaderMap,
+        route: &str,
+        body: &[u8],
+    ) -> Result<Option<IdempotentRequest>, AdminError> {
         let Some(key) = headers.get("idempotency-key") else { return Ok(None) };
-        let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= ONCE_CHARS_MAX);
+        let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= IDEMPOTENCY_CHARS_MAX);
         let key = key.ok_or_else(|| {
             AdminError::invalid(
                 "Idempotency-Key",
@@ -258,7 +263,7 @@ impl Who {
             )
         })?;
         let request = [route.as_bytes(), &[0], body].concat();
-        Ok(Some(Once::new(&self.actor.to_string(), key, &request)))
+        Ok(Some(IdempotentRequest::new(&self.actor.to_string(), key, &request)))
     }
 }
 
@@ -268,7 +273,7 @@ pub(super) fn is_owner_or_same(credential: &Key, key: &Key) -> bool {
 }
 
 /// Returns whether a credential could have created a key with these rights.
-fn is_within(key: &Key, credential: &Key, default_priority: Priority) -> bool {
+fn is_within_rights(key: &Key, credential: &Key, default_priority: Priority) -> bool {
     let has_same_networks = credential.allowed_ips.is_empty() || credential.allowed_ips == key.allowed_ips;
     let models: Vec<&str> = key.caller.models.iter().collect();
     has_same_networks && covers_models(&credential.caller.models, &models) && !key.exceeds_team(default_priority)

@@ -2,9 +2,9 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path};
-use super::period::moment;
-use super::principal::Who;
-use super::quotas::{find, shown};
+use super::period::parse_bound;
+use super::principal::AdminPrincipal;
+use super::quotas::{find, tenant_json};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -15,35 +15,35 @@ use jiff::civil::Weekday;
 use jiff::{Timestamp, ToSpan};
 use ledger::model::QuotaKind;
 use serde_json::json as value;
-use store::format::{moment as moment_of, scope};
+use store::format::{rfc3339 as moment_of, scope};
 use store::identity::{Limits, parse_quota, quota_name};
 
 /// The maximum duration of an increase: one year. A longer increase would not be an exception.
-const LONGEST_US: u64 = 366 * 86_400_000_000;
+const DURATION_US_MAX: u64 = 366 * 86_400_000_000;
 
-pub(super) async fn give(
+pub(super) async fn grant(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     Path(scope): Path,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let quota = fields.text("quota")?;
     let amount = fields.limit("amount")?;
     let until = fields.text("until")?;
     let on_top = fields.flag("on_top")?;
-    fields.done()?;
+    fields.finish()?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
     let amount = amount.ok_or_else(|| {
         AdminError::invalid("amount", "Specify how much to add to the quota, or 0 to end a temporary increase.")
     })?;
     let quota = match quota {
         Some(quota) => parse_quota("quota", &quota)?,
-        None => only_money(&scope, &tenant.limits)?,
+        None => sole_budget(&scope, &tenant.limits)?,
     };
     let now = wall_us();
     let ends_at = match until {
-        Some(until) => end(&until, &admin.quotas.calendar, now)?,
+        Some(until) => parse_expiry(&until, &admin.quotas.calendar, now)?,
         None if amount == 0 => now,
         None => {
             return Err(AdminError::invalid(
@@ -52,20 +52,20 @@ pub(super) async fn give(
             ));
         }
     };
-    if amount > 0 && !(now..now + LONGEST_US).contains(&ends_at) {
+    if amount > 0 && !(now..now + DURATION_US_MAX).contains(&ends_at) {
         return Err(AdminError::invalid("until", "The increase must expire in the future, and within one year."));
     }
-    let before = if on_top { admin.identity.extras(tenant.scope).await? } else { Vec::new() };
+    let before = if on_top { admin.identity.quota_increases(tenant.scope).await? } else { Vec::new() };
     let before = before.iter().find(|extra| extra.quota == quota && extra.raised_to == tenant.limits.quota(quota));
     let (amount, ends_at) =
         before.map_or((amount, ends_at), |extra| (amount + extra.amount, ends_at.max(extra.ends_at)));
-    admin.identity.give_extra(tenant.scope, quota, amount, ends_at, &who.actor).await?;
-    Ok(json(StatusCode::OK, &shown(&admin, &find(&admin, &scope, None).await?).await))
+    admin.identity.grant_increase(tenant.scope, quota, amount, ends_at, &who.actor).await?;
+    Ok(json(StatusCode::OK, &tenant_json(&admin, &find(&admin, &scope, None).await?).await))
 }
 
 /// Lists all temporary quota increases.
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let all = admin.identity.all_extras().await?;
+    let all = admin.identity.all_quota_increases().await?;
     let shown = all.iter().map(|extra| {
         value!({
             "scope": scope(extra.scope), "quota": quota_name(extra.quota), "amount": extra.amount, "limit": extra.raised_to, "until": moment_of(extra.ends_at),
@@ -75,9 +75,9 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
 }
 
 /// Returns the tenant's budget, or an error unless the tenant has exactly one.
-fn only_money(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
+fn sole_budget(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
     let all: Vec<QuotaKind> =
-        QuotaKind::ALL.into_iter().filter(|kind| kind.is_money() && limits.quota(*kind) > 0).collect();
+        QuotaKind::ALL.into_iter().filter(|kind| kind.is_budget() && limits.quota(*kind) > 0).collect();
     match all[..] {
         [one] => Ok(one),
         [] => Err(AdminError::invalid(
@@ -95,7 +95,7 @@ fn only_money(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
 }
 
 /// Parses the expiry time of an increase. A day, given by name or date, means the start of that day.
-fn end(text: &str, calendar: &Calendar, now: u64) -> Result<u64, AdminError> {
+fn parse_expiry(text: &str, calendar: &Calendar, now: u64) -> Result<u64, AdminError> {
     const DAYS: [(&str, Weekday); 7] = [
         ("monday", Weekday::Monday),
         ("tuesday", Weekday::Tuesday),
@@ -116,7 +116,7 @@ fn end(text: &str, calendar: &Calendar, now: u64) -> Result<u64, AdminError> {
         None if typed == "tomorrow" => {
             today().and_then(|today| today.tomorrow().ok()).and_then(|day| calendar.wall_us(day.at(0, 0, 0, 0)))
         }
-        None => moment(text.trim(), calendar).map(|bound| bound.wall_us),
+        None => parse_bound(text.trim(), calendar).map(|bound| bound.wall_us),
     };
     let problem = "must be a day or a time, e.g. monday, 2026-12-28 or 2026-12-28T12:00";
     found.ok_or_else(|| AdminError::invalid("until", problem))
@@ -128,8 +128,8 @@ mod tests {
 
     #[test]
     fn extra_quota_until_monday_expires_when_monday_starts() {
-        let berlin = Calendar::of("Europe/Berlin").unwrap();
-        let at = |text: &str| moment(text, &berlin).unwrap().wall_us;
+        let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
+        let at = |text: &str| parse_bound(text, &berlin).unwrap().wall_us;
         let friday = at("2026-12-25T15:00");
         for (text, expected) in [
             ("monday", "2026-12-28"),
@@ -137,8 +137,8 @@ mod tests {
             ("tomorrow", "2026-12-26"),
             ("2026-12-28T12:00", "2026-12-28T12:00"),
         ] {
-            assert_eq!(end(text, &berlin, friday).unwrap(), at(expected), "{text}");
+            assert_eq!(parse_expiry(text, &berlin, friday).unwrap(), at(expected), "{text}");
         }
-        assert!(end("someday", &berlin, friday).is_err());
+        assert!(parse_expiry("someday", &berlin, friday).is_err());
     }
 }

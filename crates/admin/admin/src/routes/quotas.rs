@@ -5,10 +5,10 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path, version};
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use super::{permissions, time_rules, unpriced};
 use crate::error::{AdminError, json};
-use crate::limits::burn_rate::spent_in_us;
+use crate::limits::burn_rate::exhausted_in_us;
 use crate::limits::quotas::QuotaUse;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -16,14 +16,14 @@ use base::clock::wall_us;
 use http::StatusCode;
 use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
 use serde_json::{Value, json as value};
-use store::format::{self, moment};
+use store::format::{self, rfc3339};
 use store::identity::{
-    KeyChange, KeyRef, LIMIT_MAX, Limits, ModelQuotas, Once, OutsideChange, OwnerChange, OwnerRef, parse_id,
-    parse_quota, quota_name,
+    ExternalChange, IdempotentRequest, KeyChange, KeyRef, LIMIT_MAX, Limits, ModelQuotas, OwnerChange, OwnerRef,
+    parse_id, parse_quota, quota_name,
 };
 
 /// The number of scopes per page.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 
 /// A key, a user or a team with its limits.
 pub(super) struct Tenant {
@@ -39,27 +39,30 @@ pub(super) struct Tenant {
 /// Lists every scope with quota usage in the ledger. With `near`, lists only the scopes that have used at least that
 /// percentage of a quota.
 pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_query(request.uri())?;
+    let mut fields = Fields::from_query(request.uri())?;
     let after = fields.text("after")?;
-    let near = fields.whole("near", 100)?;
-    fields.done()?;
+    let near = fields.unsigned("near", 100)?;
+    fields.finish()?;
     let after = after.map(|after| {
         let unknown = || AdminError::invalid("after", "must be a scope from the previous page");
         let (kind, id) = after.split_once(':').ok_or_else(unknown)?;
-        Ok::<_, AdminError>(Scope { kind: kind_of(kind).ok_or_else(unknown)?, id: parse_id(id).ok_or_else(unknown)? })
+        Ok::<_, AdminError>(Scope {
+            kind: parse_scope_kind(kind).ok_or_else(unknown)?,
+            id: parse_id(id).ok_or_else(unknown)?,
+        })
     });
     let page = match near {
-        None => admin.quotas.list(after.transpose()?, PAGE),
+        None => admin.quotas.list(after.transpose()?, PAGE_SIZE),
         Some(percent) => near_limits(&admin, after.transpose()?, percent),
     };
     let names = admin.identity.names(&page.iter().map(|(scope, _)| *scope).collect::<Vec<_>>()).await;
-    let next = if page.len() == PAGE { page.last().map(|(scope, _)| format::scope(*scope)) } else { None };
+    let next = if page.len() == PAGE_SIZE { page.last().map(|(scope, _)| format::scope(*scope)) } else { None };
     let mut scopes = Vec::new();
     for (scope, uses) in &page {
-        let mut quotas: Vec<Value> = uses.iter().map(shown_use).collect();
-        if !scope.is_of_models() {
+        let mut quotas: Vec<Value> = uses.iter().map(usage_json).collect();
+        if !scope.is_per_model() {
             scopes.push(value!({ "scope": format::scope(*scope), "name": names.get(scope), "quotas": quotas }));
-        } else if let Ok(Some(owner)) = admin.identity.owner_of_models(*scope).await {
+        } else if let Ok(Some(owner)) = admin.identity.model_quota_owner(*scope).await {
             quotas.iter_mut().for_each(|quota| quota["models"] = owner.models.clone().into());
             scopes.push(value!({ "scope": format::scope(owner.scope), "name": owner.name, "quotas": [], "model_quotas": quotas }));
         }
@@ -70,53 +73,57 @@ pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result
 fn near_limits(admin: &Admin, mut after: Option<Scope>, percent: u64) -> Vec<(Scope, Vec<QuotaUse>)> {
     let mut found = Vec::new();
     loop {
-        let page = admin.quotas.list(after, PAGE);
+        let page = admin.quotas.list(after, PAGE_SIZE);
         after = page.last().map(|(scope, _)| *scope);
-        let is_last = page.len() < PAGE;
-        found.extend(page.into_iter().filter(|(_, uses)| uses.iter().any(|quota| quota.is_near(percent))));
-        if is_last || found.len() >= PAGE {
-            found.truncate(PAGE);
+        let is_last = page.len() < PAGE_SIZE;
+        found.extend(page.into_iter().filter(|(_, uses)| uses.iter().any(|quota| quota.is_near_limit(percent))));
+        if is_last || found.len() >= PAGE_SIZE {
+            found.truncate(PAGE_SIZE);
             return found;
         }
     }
 }
 
-pub(super) async fn show(State(admin): State<Admin>, who: Who, Path(scope): Path) -> Result<Response, AdminError> {
+pub(super) async fn show(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    Path(scope): Path,
+) -> Result<Response, AdminError> {
     let tenant = find(&admin, &scope, None).await?;
-    who.sees(tenant.team)?;
-    let mut shown = shown(&admin, &tenant).await;
+    who.require_view(tenant.team)?;
+    let mut shown = tenant_json(&admin, &tenant).await;
     unpriced::add_note(&admin, tenant.scope, &mut shown).await;
     Ok(json(StatusCode::OK, &shown))
 }
 
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     Path(scope): Path,
     request: Request,
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
-    let mut fields = Fields::of_body(body).await?;
+    let mut fields = Fields::from_body(body).await?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
     let limits = fields.limits()?;
     let models = fields.texts("models")?;
     let version = version(&mut fields, &head.headers)?;
     let keep = fields.flag("keep")?;
-    fields.done()?;
+    fields.finish()?;
     time_rules::check_keep(&who, keep)?;
-    if !limits.is_of_quotas() {
+    if !limits.has_only_quotas() {
         return Err(AdminError::invalid(
             "body",
             "This endpoint only sets quotas and budgets. To change other limits, update the key, user or team.",
         ));
     }
     if !models.is_empty() {
-        admin.needs_upgrade("per-model quotas")?;
+        admin.require_upgrade("per-model quotas")?;
         if version.is_some_and(|version| version != tenant.version) {
             return Err(store::identity::StoreError::Stale { now: tenant.version }.into());
         }
         admin.identity.set_model_quotas(tenant.scope, &models, &limits, &who.actor).await?;
-        let mut shown = shown(&admin, &find(&admin, &scope, None).await?).await;
+        let mut shown = tenant_json(&admin, &find(&admin, &scope, None).await?).await;
         shown["notes"] = models.iter().filter_map(|model| admin.unknown_model(model)).collect();
         unpriced::add_note(&admin, tenant.scope, &mut shown).await;
         return Ok(json(StatusCode::OK, &shown));
@@ -133,8 +140,8 @@ pub(super) async fn set(
         }
         ScopeKind::Session => {}
     }
-    time_rules::hold(&admin, tenant.scope, &limits, false, keep, &who).await?;
-    let mut shown = shown(&admin, &find(&admin, &scope, None).await?).await;
+    time_rules::pin_limits(&admin, tenant.scope, &limits, false, keep, &who).await?;
+    let mut shown = tenant_json(&admin, &find(&admin, &scope, None).await?).await;
     unpriced::add_note(&admin, tenant.scope, &mut shown).await;
     Ok(json(StatusCode::OK, &shown))
 }
@@ -142,7 +149,7 @@ pub(super) async fn set(
 /// Increases or decreases a quota's usage in the current window.
 pub(super) async fn adjust(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     Path(scope): Path,
     request: Request,
 ) -> Result<Response, AdminError> {
@@ -150,7 +157,7 @@ pub(super) async fn adjust(
     let (mut fields, bytes) = Fields::with_bytes(body).await?;
     let quota = fields.text("quota")?;
     let delta = fields.signed("delta")?;
-    fields.done()?;
+    fields.finish()?;
     let quota = quota.ok_or_else(|| AdminError::invalid("quota", "is required"))?;
     let kind = parse_quota("quota", &quota)?;
     let delta = delta.ok_or_else(|| AdminError::invalid("delta", "is required"))?;
@@ -162,7 +169,7 @@ pub(super) async fn adjust(
         ));
     }
     let limits = tenant.limits.tenant(tenant.scope, tenant.version);
-    let is_done = match who.once(&head.headers, &format!("adjust {scope}"), &bytes)? {
+    let is_done = match who.idempotency_token(&head.headers, &format!("adjust {scope}"), &bytes)? {
         None => admin.quotas.adjust(limits, kind, delta, &who.actor.to_string()).await.map(|()| true)?,
         Some(once) => adjust_once(&admin, &who, &once, limits, kind, delta).await?,
     };
@@ -172,10 +179,10 @@ pub(super) async fn adjust(
         let target_name = format::scope(tenant.scope);
         admin
             .identity
-            .note(OutsideChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
+            .record_audit(ExternalChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
             .await;
     }
-    Ok(json(StatusCode::OK, &shown(&admin, &tenant).await))
+    Ok(json(StatusCode::OK, &tenant_json(&admin, &tenant).await))
 }
 
 /// Adjusts a quota at most once per idempotency key. Returns `false` if the adjustment was already made.
@@ -184,8 +191,8 @@ pub(super) async fn adjust(
 /// unknown whether the first request succeeded.
 pub(super) async fn adjust_once(
     admin: &Admin,
-    who: &Who,
-    once: &Once,
+    who: &AdminPrincipal,
+    once: &IdempotentRequest,
     limits: TenantLimits,
     kind: QuotaKind,
     delta: i64,
@@ -210,14 +217,14 @@ pub(super) async fn adjust_once(
 
 /// Looks up the tenant that a scope refers to. If `changer` is given, also checks that this caller can change the
 /// tenant.
-pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> Result<Tenant, AdminError> {
+pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrincipal>) -> Result<Tenant, AdminError> {
     let unknown =
         || AdminError::invalid("scope", "Specify an API key, user or team as `key:NAME`, `user:NAME` or `team:NAME`.");
     let (kind, name) = scope.split_once(':').ok_or_else(unknown)?;
-    let kind = kind_of(kind).ok_or_else(unknown)?;
+    let kind = parse_scope_kind(kind).ok_or_else(unknown)?;
     let (id, name, limits, model_quotas, version, team) = match kind {
         ScopeKind::Key => {
-            let key = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::naming(name))?;
+            let key = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::with_name(name))?;
             if let Some(who) = changer {
                 permissions::change_key(admin, who, &key).await?;
             }
@@ -231,7 +238,8 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> R
             )
         }
         ScopeKind::User | ScopeKind::Team => {
-            let owner = admin.identity.owner(kind, &OwnerRef::parse(name)).await.map_err(AdminError::naming(name))?;
+            let owner =
+                admin.identity.owner(kind, &OwnerRef::parse(name)).await.map_err(AdminError::with_name(name))?;
             if let Some(who) = changer {
                 permissions::change_owner(admin, who, &owner).await?;
             }
@@ -243,72 +251,77 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> R
     Ok(Tenant { scope: Scope { kind, id }, name, limits, model_quotas, version, team })
 }
 
-pub(super) async fn shown(admin: &Admin, tenant: &Tenant) -> Value {
+pub(super) async fn tenant_json(admin: &Admin, tenant: &Tenant) -> Value {
     // Without the database, it is unknown which part of a limit is a temporary increase.
-    let extras = admin.identity.extras(tenant.scope).await.unwrap_or_default();
+    let extras = admin.identity.quota_increases(tenant.scope).await.unwrap_or_default();
     let ledger = tenant.limits.tenant(tenant.scope, tenant.version);
     let with_extra = |used: &QuotaUse| {
-        let mut shown = shown_use(used);
+        let mut shown = usage_json(used);
         if let Some(extra) = extras.iter().find(|extra| extra.quota == used.kind && extra.raised_to == used.most) {
-            shown["extra"] = value!({ "amount": extra.amount, "until": moment(extra.ends_at) });
+            shown["extra"] = value!({ "amount": extra.amount, "until": rfc3339(extra.ends_at) });
         }
         shown
     };
-    let quotas: Vec<Value> = uses(admin, &ledger).iter().map(with_extra).collect();
+    let quotas: Vec<Value> = quota_usage(admin, &ledger).iter().map(with_extra).collect();
     value!({
         "scope": format::scope(tenant.scope), "name": tenant.name, "version": tenant.version, "quotas": quotas,
-        "model_quotas": of_models(admin, &ledger, &tenant.model_quotas),
+        "model_quotas": model_quotas_json(admin, &ledger, &tenant.model_quotas),
     })
 }
 
 /// Returns the usage of a tenant's per-model quotas.
-pub(super) fn of_models(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<Value> {
-    let uses =
-        groups.iter().flat_map(|group| uses(admin, &group.tenant(owner)).into_iter().map(move |used| (used, group)));
-    uses.map(|(used, group)| shown_of(&used, Some(group))).collect()
+pub(super) fn model_quotas_json(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<Value> {
+    let uses = groups
+        .iter()
+        .flat_map(|group| quota_usage(admin, &group.tenant(owner)).into_iter().map(move |used| (used, group)));
+    uses.map(|(used, group)| group_usage_json(&used, Some(group))).collect()
 }
 
 /// Returns the tenant's quota with the highest utilization.
-pub(super) fn fullest(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Option<Value> {
-    let own = uses(admin, owner).into_iter().map(|used| (used, None));
+pub(super) fn most_used_quota(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Option<Value> {
+    let own = quota_usage(admin, owner).into_iter().map(|used| (used, None));
     let of_models = groups
         .iter()
-        .flat_map(|group| uses(admin, &group.tenant(owner)).into_iter().map(move |used| (used, Some(group))));
+        .flat_map(|group| quota_usage(admin, &group.tenant(owner)).into_iter().map(move |used| (used, Some(group))));
     let part =
         |used: &QuotaUse| (u128::from(used.used) + u128::from(used.pending)) * 1_000_000 / u128::from(used.most.max(1));
-    own.chain(of_models).max_by_key(|(used, _)| part(used)).map(|(used, group)| shown_of(&used, group))
+    own.chain(of_models).max_by_key(|(used, _)| part(used)).map(|(used, group)| group_usage_json(&used, group))
 }
 
 /// Returns the usage of a tenant's quotas. A quota that the ledger does not track is unused. The limits come from
 /// `tenant`, because a change may not have reached the ledger yet.
-fn uses(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
-    let known = admin.quotas.of(tenant.scope);
+fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
+    let known = admin.quotas.usage(tenant.scope);
     let uses = tenant.quotas.iter().map(|(kind, limit)| {
         let used = known.iter().find(|used| used.kind == kind).copied();
-        QuotaUse { most: limit.most, soft: limit.soft, ..used.unwrap_or_else(|| admin.quotas.unused(tenant, kind)) }
+        QuotaUse {
+            most: limit.most,
+            soft: limit.soft,
+            ..used.unwrap_or_else(|| admin.quotas.empty_usage(tenant, kind))
+        }
     });
     uses.collect()
 }
 
-fn shown_of(used: &QuotaUse, group: Option<&ModelQuotas>) -> Value {
-    let mut shown = shown_use(used);
+fn group_usage_json(used: &QuotaUse, group: Option<&ModelQuotas>) -> Value {
+    let mut shown = usage_json(used);
     if let Some(group) = group {
         shown["models"] = group.models.clone().into();
     }
     shown
 }
 
-pub(super) fn shown_use(used: &QuotaUse) -> Value {
+pub(super) fn usage_json(used: &QuotaUse) -> Value {
     let now = wall_us();
     let taken = used.used.saturating_add(used.pending);
     value!({
         "quota": quota_name(used.kind), "limit": used.most, "soft": used.soft, "used": used.used,
         "pending": used.pending, "left": used.most.saturating_sub(taken).min(LIMIT_MAX), "window": used.window,
-        "used_before": used.used_before, "resets_at": used.resets_in_us.map(|wait| moment(now.saturating_add(wait))),
-        "spent_at_this_pace": spent_in_us(used, now).map(|wait| moment(now.saturating_add(wait))),
+        "used_before": used.used_before, "resets_at": used.resets_in_us.map(|wait| rfc3339(now.saturating_add(wait))),
+        "spent_at_this_pace": exhausted_in_us(used, now).map(|wait| rfc3339(now.saturating_add(wait))),
     })
 }
 
-fn kind_of(name: &str) -> Option<ScopeKind> {
+fn parse_scope_kind(name: &str) -> Option<ScopeKind> {
     [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].into_iter().find(|&kind| format::kind(kind) == name)
 }

@@ -16,23 +16,23 @@ const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "frid
 
 /// Returns the time zone for times that do not specify one. This is the zone in which quotas reset.
 pub(super) fn zone(admin: &Admin) -> TimeZone {
-    TimeZone::get(&admin.app.pools.configured().served.quotas.time_zone).unwrap_or(TimeZone::UTC)
+    TimeZone::get(&admin.app.pools.served_config().served.quotas.time_zone).unwrap_or(TimeZone::UTC)
 }
 
 /// Reads an optional point in time.
-pub(super) fn moment(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
+pub(super) fn read_instant(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
     let wrong = || {
         AdminError::invalid(
             field,
-            "must be a time, e.g. `14:10`, `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`",
+            "The time is not in a recognized format. Use a format such as `14:10`, `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`.",
         )
     };
     read(&text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
 }
 
 /// Reads an optional future time. A weekday or a time of day means its first occurrence after `after_us`.
-pub(super) fn coming(
+pub(super) fn read_future(
     admin: &Admin,
     fields: &mut Fields,
     field: &str,
@@ -42,13 +42,13 @@ pub(super) fn coming(
     let wrong = || {
         AdminError::invalid(
             field,
-            "must be a time, e.g. `22:00`, `tuesday 22:00`, `tomorrow 6am` or `2026-12-29T22:00:00Z`",
+            "The time is not in a recognized format. Use a format such as `22:00`, `tuesday 22:00`, `tomorrow 6am` or `2026-12-29T22:00:00Z`.",
         )
     };
-    read_coming(&text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
+    parse_future(&text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
 }
 
-fn read_coming(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_us): (u64, u64)) -> Option<u64> {
+fn parse_future(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_us): (u64, u64)) -> Option<u64> {
     let shown =
         |us: u64| Some(Timestamp::from_microsecond(i64::try_from(us).ok()?).ok()?.to_zoned(zone.clone()).datetime());
     let today = shown(now_us)?.date();
@@ -73,17 +73,17 @@ fn read_coming(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_
 
 /// Reads a time range, given as the last `last_s` seconds or as `from` and `to`. The default is the last `days` days.
 /// If `days` is `None`, the range is required.
-pub(super) fn time(admin: &Admin, fields: &mut Fields, days: Option<u64>) -> Result<Range<u64>, AdminError> {
-    if !admin.app.decisions.are_wanted() {
+pub(super) fn read_range(admin: &Admin, fields: &mut Fields, days: Option<u64>) -> Result<Range<u64>, AdminError> {
+    if !admin.app.decisions.is_enabled() {
         let problem = "Request history is turned off, because `usage.decisions_days` is 0. To turn it on, set it to \
             14 in the configuration file of every node."
             .to_owned();
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem });
     }
-    admin.needs_upgrade("request history")?;
-    let last_s = fields.whole("last_s", 3_660 * DAY_S)?;
-    let from = moment(admin, fields, "from")?;
-    let to = moment(admin, fields, "to")?;
+    admin.require_upgrade("request history")?;
+    let last_s = fields.unsigned("last_s", 3_660 * DAY_S)?;
+    let from = read_instant(admin, fields, "from")?;
+    let to = read_instant(admin, fields, "to")?;
     let to = to.unwrap_or(u64::MAX).min(wall_us());
     let from = match (from, last_s, days) {
         (Some(_), Some(_), _) => {
@@ -127,7 +127,7 @@ fn read(text: &str, zone: &TimeZone, calendar: &Calendar, now_us: u64) -> Option
             now.date().yesterday().ok()?.to_datetime(time)
         }
         (None, Some(time)) => now.date().to_datetime(time),
-        (_, None) => return period::moment(text.trim(), calendar).map(|bound| bound.wall_us),
+        (_, None) => return period::parse_bound(text.trim(), calendar).map(|bound| bound.wall_us),
     };
     calendar.wall_us(shown)
 }
@@ -178,7 +178,7 @@ mod tests {
             ("tuesday night", saturday, None),
         ] {
             assert_eq!(
-                read_coming(text, &TimeZone::UTC, &Calendar::utc(), (saturday, after_us)),
+                parse_future(text, &TimeZone::UTC, &Calendar::utc(), (saturday, after_us)),
                 expected.map(us),
                 "{text}"
             );
@@ -191,7 +191,7 @@ mod tests {
             u64::try_from(format!("2026-12-{time}Z").parse::<Timestamp>().unwrap().as_microsecond()).unwrap()
         };
         let zone = TimeZone::get("Europe/Berlin").unwrap();
-        let calendar = Calendar::of("Europe/Berlin").unwrap();
+        let calendar = Calendar::for_zone("Europe/Berlin").unwrap();
         // The current time is 10:00 on a Friday in Berlin.
         let now = us("25T09:00:00");
         for (text, expected) in [

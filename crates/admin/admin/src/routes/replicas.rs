@@ -14,9 +14,9 @@ use ledger::model::Scope;
 use ledger::state::{GUARANTEES_MAX, ReplicaSet};
 use serde_json::{Value, json as value};
 use std::sync::Arc;
-use store::format::{self, moment};
+use store::format::{self, rfc3339};
 
-const QUARTER_US: u64 = 900_000_000;
+const QUARTER_HOUR_US: u64 = 900_000_000;
 
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
     let mut labels: Vec<_> =
@@ -24,13 +24,13 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
     labels.sort();
     let mut models = Vec::new();
     for label in labels {
-        models.push(shown(&admin, &label).await);
+        models.push(to_json(&admin, &label).await);
     }
     json(StatusCode::OK, &value!({ "models": models }))
 }
 
 pub(super) async fn show(State(admin): State<Admin>, PathName(model): PathName) -> Result<Response, AdminError> {
-    Ok(json(StatusCode::OK, &shown(&admin, &label(&admin, &model)?).await))
+    Ok(json(StatusCode::OK, &to_json(&admin, &label(&admin, &model)?).await))
 }
 
 /// Gives a team a share of a model, or a booking if times are given. A percentage of 0 cancels the share or booking.
@@ -39,32 +39,32 @@ pub(super) async fn guarantee(
     PathName(model): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let team = fields.text("team")?;
-    let percent = fields.whole("percent", 100)?;
+    let percent = fields.unsigned("percent", 100)?;
     let now_us = wall_us();
-    let from = relative_time::coming(&admin, &mut fields, "from", now_us)?;
-    let until = relative_time::coming(&admin, &mut fields, "until", from.unwrap_or(now_us))?;
-    fields.done()?;
+    let from = relative_time::read_future(&admin, &mut fields, "from", now_us)?;
+    let until = relative_time::read_future(&admin, &mut fields, "until", from.unwrap_or(now_us))?;
+    fields.finish()?;
     let team = team.ok_or_else(|| AdminError::invalid("team", "is required"))?;
     let percent = percent.ok_or_else(|| {
         AdminError::invalid("percent", "Specify a percentage from 1 to 100, or 0 to cancel the share or booking.")
     })?;
     let pool = label(&admin, &model)?;
-    admin.needs_upgrade("capacity shares and bookings")?;
+    admin.require_upgrade("capacity shares and bookings")?;
     let (from_quarter, until_quarter) = match (from, until) {
         (None, None) => (0, u64::MAX),
-        (Some(from), _) if percent == 0 => (from / QUARTER_US, u64::MAX),
+        (Some(from), _) if percent == 0 => (from / QUARTER_HOUR_US, u64::MAX),
         (_, Some(until)) if until > from.unwrap_or(0).max(now_us) => {
-            (from.unwrap_or(now_us) / QUARTER_US, until.div_ceil(QUARTER_US))
+            (from.unwrap_or(now_us) / QUARTER_HOUR_US, until.div_ceil(QUARTER_HOUR_US))
         }
         _ => return Err(AdminError::invalid("until", "The booking must end in the future, and after it starts.")),
     };
     let team = self::team(&admin, &pool, &team).await?;
     let wanted = Guarantee { team, percent: u8::try_from(percent).unwrap_or(100), from_quarter, until_quarter };
     match admin.capacity.propose(Op::Replicas { pool: pool.clone(), change: ReplicaChange::Guarantee(wanted) }).await? {
-        Some(Outcome::Done) => Ok(json(StatusCode::OK, &shown(&admin, &pool).await)),
-        Some(Outcome::Short) => Err(not_kept(&admin, &pool, &wanted)),
+        Some(Outcome::Done) => Ok(json(StatusCode::OK, &to_json(&admin, &pool).await)),
+        Some(Outcome::Short) => Err(guarantee_error(&admin, &pool, &wanted)),
         _ => Err(AdminError::Unknown(format!(
             "The team has no matching share or booking for model \"{pool}\". Run `gateway model replica list` to see \
              all shares and bookings."
@@ -96,17 +96,17 @@ async fn team(admin: &Admin, pool: &str, name: &str) -> Result<Scope, AdminError
 
 /// Reads a pool's replicas. Also returns the ledger's current quarter hour.
 fn read<T>(admin: &Admin, pool: &str, read: impl FnOnce(&ReplicaSet) -> T) -> (Option<T>, u64) {
-    admin.capacity.leader().with_state(|state| (state.replicas_of(pool).map(read), state.windows().quarter))
+    admin.capacity.leader().with_state(|state| (state.replica_set(pool).map(read), state.windows().quarter))
 }
 
-fn not_kept(admin: &Admin, pool: &str, wanted: &Guarantee) -> AdminError {
+fn guarantee_error(admin: &Admin, pool: &str, wanted: &Guarantee) -> AdminError {
     let (_, now) = read(admin, pool, |_| ());
-    let (free, quarter) = read(admin, pool, |set| set.free_for(wanted, now)).0.unwrap_or_default();
+    let (free, quarter) = read(admin, pool, |set| set.available_percent(wanted, now)).0.unwrap_or_default();
     let problem = match free < u64::from(wanted.percent) {
         true => format!(
             "Only {free}% of model \"{pool}\" is still unreserved at {}. Run `gateway model replica list` to see the \
              existing shares and bookings.",
-            base::format::time(quarter * QUARTER_US)
+            base::format::time(quarter * QUARTER_HOUR_US)
         ),
         false => format!(
             "Model \"{pool}\" already has the maximum of {GUARANTEES_MAX} shares and bookings. Cancel one first."
@@ -115,7 +115,7 @@ fn not_kept(admin: &Admin, pool: &str, wanted: &Guarantee) -> AdminError {
     AdminError::Conflict { field: "percent".to_owned(), problem }
 }
 
-async fn shown(admin: &Admin, pool: &str) -> Value {
+async fn to_json(admin: &Admin, pool: &str) -> Value {
     let (known, quarter) = read(admin, pool, |set| {
         let replicas = set.rows.iter().map(|(id, row)| {
             value!({
@@ -123,7 +123,7 @@ async fn shown(admin: &Admin, pool: &str) -> Value {
                 "address": row.address,
                 "state": row.status.name(),
                 "problem": row.problem,
-                "running": row.placed(),
+                "running": row.placement_count(),
                 "slots": row.slots,
                 "kv_held_tokens": row.kv_held(),
                 "kv_tokens": row.reading.kv_tokens,
@@ -140,11 +140,11 @@ async fn shown(admin: &Admin, pool: &str) -> Value {
             "problem": set.problem,
             "replicas": replicas.collect::<Vec<_>>(),
         });
-        (model, set.guarantees.iter().map(|one| (*one, set.running_of(one.team))).collect::<Vec<_>>())
+        (model, set.guarantees.iter().map(|one| (*one, set.running_count(one.team))).collect::<Vec<_>>())
     });
     let (mut model, all) = known.unwrap_or_else(|| {
         let problem = admin
-            .needs_upgrade("replicas")
+            .require_upgrade("replicas")
             .err()
             .map_or("replica discovery has not run yet".to_owned(), |error| error.to_string());
         (
@@ -155,13 +155,13 @@ async fn shown(admin: &Admin, pool: &str) -> Value {
     let mut guarantees = Vec::new();
     for (one, running) in all.into_iter().filter(|(one, _)| one.until_quarter > quarter) {
         let scope = format::scope(one.team);
-        let time = |quarter: u64| (one.from_quarter > 0).then(|| moment(quarter.saturating_mul(QUARTER_US)));
+        let time = |quarter: u64| (one.from_quarter > 0).then(|| rfc3339(quarter.saturating_mul(QUARTER_HOUR_US)));
         guarantees.push(value!({
             "team": find(admin, &scope, None).await.map_or_else(|_| scope.clone(), |team| team.name),
             "percent": one.percent,
             "from": time(one.from_quarter),
             "until": time(one.until_quarter),
-            "in_force": one.holds_in(quarter),
+            "in_force": one.is_active_in(quarter),
             "running": running,
         }));
     }

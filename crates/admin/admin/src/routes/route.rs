@@ -1,12 +1,12 @@
 //! One row of the route table: the route's inputs, its access rule, and how its changes are audited.
 
 use super::Admin;
-use super::audit::Act;
+use super::audit::AuditAction;
 use axum::routing::MethodRouter;
 use store::identity::{LIMITS, Role};
 
 /// The prefix of the admin routes.
-pub(super) const ROOT: &str = "/api/v1/admin";
+pub(super) const ADMIN_PREFIX: &str = "/api/v1/admin";
 
 /// The type of a body field or query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,41 +96,41 @@ pub(super) fn user_route(
     summary: &'static str,
     handler: MethodRouter<Admin>,
 ) -> Route {
-    Route { user_access: Some(access), ..route(method, path, summary, handler).noted() }
+    Route { user_access: Some(access), ..route(method, path, summary, handler).self_audited() }
 }
 
 impl Route {
     /// Returns the route's access rule.
     pub(super) fn access(&self) -> Access {
-        self.user_access.clone().unwrap_or_else(|| Access::Roles(self.may()))
+        self.user_access.clone().unwrap_or_else(|| Access::Roles(self.allowed_roles()))
     }
 
     /// Returns the route's absolute path.
     pub(super) fn full_path(&self) -> String {
-        if self.user_access.is_some() { self.path.to_owned() } else { format!("{ROOT}{}", self.path) }
+        if self.user_access.is_some() { self.path.to_owned() } else { format!("{ADMIN_PREFIX}{}", self.path) }
     }
 
-    pub(super) fn root(self) -> Self {
+    pub(super) fn root_only(self) -> Self {
         Self { role: Role::RootAdmin, ..self }
     }
 
     /// Allows team leads to use the route within their own team.
-    pub(super) fn lead(self) -> Self {
+    pub(super) fn for_lead(self) -> Self {
         Self { also: &[Role::TeamLead], ..self }
     }
 
     /// Allows the finance role to use the route, which is about spend and not about managing users or keys.
-    pub(super) fn money(self) -> Self {
+    pub(super) fn for_finance(self) -> Self {
         Self { also: &[Role::Finance], ..self }
     }
 
     /// Allows both the finance role and, within their own team, team leads to use the route.
-    pub(super) fn lead_and_money(self) -> Self {
+    pub(super) fn for_lead_and_finance(self) -> Self {
         Self { also: &[Role::TeamLead, Role::Finance], ..self }
     }
 
     /// Returns all roles that can use the route.
-    pub(super) fn may(&self) -> Vec<Role> {
+    pub(super) fn allowed_roles(&self) -> Vec<Role> {
         let looks = self.method == "get" && self.role == Role::GatewayAdmin;
         let may = |role: &Role| match role {
             Role::RootAdmin => true,
@@ -142,22 +142,22 @@ impl Route {
     }
 
     /// Marks the route as writing its own audit entry.
-    pub(super) fn noted(self) -> Self {
+    pub(super) fn self_audited(self) -> Self {
         Self { noted: AuditRule::ByItself, ..self }
     }
 
     /// Marks the route as read-only, so that it is not audited.
-    pub(super) fn looks(self) -> Self {
+    pub(super) fn read_only(self) -> Self {
         Self { noted: AuditRule::Never, ..self }
     }
 
     /// Sets the action name under which the route's changes are audited.
-    pub(super) fn note(self, action: &'static str) -> Self {
+    pub(super) fn audit_as(self, action: &'static str) -> Self {
         Self { noted: AuditRule::After(Some(action)), ..self }
     }
 
     /// Omits the request body from the audit log.
-    pub(super) fn secret(self) -> Self {
+    pub(super) fn redact_body(self) -> Self {
         Self { is_secret: true, ..self }
     }
 
@@ -170,11 +170,11 @@ impl Route {
     }
 
     /// Returns the audit description for the route, or `None` if the router does not audit it.
-    pub(super) fn act(&self, admin: &Admin) -> Option<Act> {
+    pub(super) fn audit_action(&self, admin: &Admin) -> Option<AuditAction> {
         let AuditRule::After(action) = self.noted else { return None };
         let action = action.map_or_else(|| format!("{} {}", self.method, self.path), str::to_owned);
         let kind = self.path.trim_start_matches('/').split('/').next()?.trim_end_matches('s');
-        (self.method != "get").then(|| Act {
+        (self.method != "get").then(|| AuditAction {
             admin: admin.clone(),
             action,
             kind,

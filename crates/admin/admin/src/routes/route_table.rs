@@ -16,7 +16,7 @@ use store::identity::quota_name;
 /// Returns the admin API's routes.
 pub(super) fn routes() -> Vec<Route> {
     use Kind::{Flag, Objects, Signed, Table, Text, Texts, Whole};
-    const KEY: [(&str, Kind); 16] = [
+    const KEY_FIELDS: [(&str, Kind); 16] = [
         ("allowed_ips", Texts),
         ("name", Text),
         ("people_by", Text),
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("profile", Text),
         ("suspended", Flag),
     ];
-    const POOL: [(&str, Kind); 13] = [
+    const POOL_FIELDS: [(&str, Kind); 13] = [
         ("version", Whole),
         ("tokens_per_sec", Whole),
         ("tokens_per_min", Whole),
@@ -50,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("keep", Flag),
     ];
     let quotas = QuotaKind::ALL.map(|kind| (quota_name(kind), Whole));
-    const PERIOD: [(&str, Kind); 4] = [("from", Text), ("to", Text), ("month", Text), ("through", Text)];
+    const PERIOD_FIELDS: [(&str, Kind); 4] = [("from", Text), ("to", Text), ("month", Text), ("through", Text)];
     let price = [
         ("dry_run", Flag),
         ("input_nano_usd_per_1k", Whole),
@@ -64,7 +64,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("from", Text),
     ];
     let price: Vec<_> = price.into_iter().chain(OPTIONAL_PRICES.iter().map(|field| (field.name, Whole))).collect();
-    const RULE: [(&str, Kind); 25] = [
+    const RULE_FIELDS: [(&str, Kind); 25] = [
         ("for", Text),
         ("mode", Text),
         ("pattern", Text),
@@ -91,7 +91,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("looks_at", Text),
         ("unreadable", Text),
     ];
-    const USER: [(&str, Kind); 7] = [
+    const USER_FIELDS: [(&str, Kind); 7] = [
         ("name", Text),
         ("email", Text),
         ("role", Text),
@@ -100,7 +100,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("profile", Text),
         ("suspended", Flag),
     ];
-    const TEAM: [(&str, Kind); 10] = [
+    const TEAM_FIELDS: [(&str, Kind); 10] = [
         ("allowed_ips", Texts),
         ("name", Text),
         ("tag", Text),
@@ -112,103 +112,110 @@ pub(super) fn routes() -> Vec<Route> {
         ("member_keys", Whole),
         ("regions", Texts),
     ];
-    const TIME: [(&str, Kind); 3] = [("last_s", Whole), ("from", Text), ("to", Text)];
-    let damaged = [&TIME[..], &[("limit", Text), ("key", Text)]].concat();
+    const TIME_FIELDS: [(&str, Kind); 3] = [("last_s", Whole), ("from", Text), ("to", Text)];
+    let damaged = [&TIME_FIELDS[..], &[("limit", Text), ("key", Text)]].concat();
     let version = ("version", Whole);
     let keep = ("keep", Flag);
     let mut routes = vec![
-        route("get", "/keys", "List API keys", get(keys::list)).lead().query(&[
+        route("get", "/keys", "List API keys", get(keys::list)).for_lead().query(&[
             ("revoked", Flag),
             ("after", Text),
             ("find", Text),
             ("used", Flag),
         ]),
         route("post", "/keys", "Create an API key (the secret is returned only once)", post(keys::create))
-            .lead()
-            .body(&KEY)
+            .for_lead()
+            .body(&KEY_FIELDS)
             .limits()
-            .noted(),
-        route("get", "/keys/{key}", "Get an API key", get(keys::show)).lead(),
+            .self_audited(),
+        route("get", "/keys/{key}", "Get an API key", get(keys::show)).for_lead(),
         route("patch", "/keys/{key}", "Update an API key", patch(keys::update))
-            .lead()
-            .body(&[&KEY[..], &[version, keep]].concat())
+            .for_lead()
+            .body(&[&KEY_FIELDS[..], &[version, keep]].concat())
             .limits()
-            .noted(),
-        route("delete", "/keys/{key}", "Permanently revoke an API key", delete(keys::revoke)).lead().noted(),
+            .self_audited(),
+        route("delete", "/keys/{key}", "Permanently revoke an API key", delete(keys::revoke)).for_lead().self_audited(),
         route(
             "post",
             "/keys/{key}/rotate",
             "Rotate an API key (the old secret stays valid for a grace period)",
             post(keys::rotate),
         )
-        .lead()
+        .for_lead()
         .body(&[("overlap_s", Whole)])
-        .noted(),
-        route("get", "/users", "List users", get(owners::list::<Users>)).lead().query(&[
+        .self_audited(),
+        route("get", "/users", "List users", get(owners::list::<Users>)).for_lead().query(&[
             ("after", Text),
             ("find", Text),
             ("used", Flag),
         ]),
-        route("post", "/users", "Create a user", post(owners::create::<Users>)).lead().body(&USER).limits().noted(),
+        route("post", "/users", "Create a user", post(owners::create::<Users>))
+            .for_lead()
+            .body(&USER_FIELDS)
+            .limits()
+            .self_audited(),
         route("put", "/users", "Create multiple users in one transaction", put(owners::import_users))
             .body(&[("users", Objects), ("dry_run", Flag)])
-            .noted(),
-        route("get", "/users/{user}", "Get a user", get(owners::show::<Users>)).lead(),
+            .self_audited(),
+        route("get", "/users/{user}", "Get a user", get(owners::show::<Users>)).for_lead(),
         route("patch", "/users/{user}", "Update a user", patch(owners::update::<Users>))
-            .lead()
-            .body(&[&USER[..], &[version, keep]].concat())
+            .for_lead()
+            .body(&[&USER_FIELDS[..], &[version, keep]].concat())
             .limits()
-            .noted(),
+            .self_audited(),
         route(
             "delete",
             "/users/{user}",
             "Permanently delete a user and revoke their API keys",
             delete(owners::remove::<Users>),
         )
-        .lead()
-        .noted(),
+        .for_lead()
+        .self_audited(),
         route(
             "get",
             "/users/{user}/keys",
             "List the API keys that deleting a user would revoke or keep",
-            get(owners::keys_of),
+            get(owners::list_keys),
         )
-        .lead(),
+        .for_lead(),
         route(
             "post",
             "/users/{user}/forget",
             "Delete a user and erase their name from all records",
-            post(owners::forget),
+            post(owners::erase),
         )
-        .root()
-        .noted(),
+        .root_only()
+        .self_audited(),
         route(
             "post",
             "/users/{user}/unlink",
             "Unlink a user from their identity provider account",
             post(owners::unlink),
         )
-        .root()
-        .noted(),
-        route("get", "/teams", "List teams", get(owners::list::<Teams>)).lead_and_money().query(&[
+        .root_only()
+        .self_audited(),
+        route("get", "/teams", "List teams", get(owners::list::<Teams>)).for_lead_and_finance().query(&[
             ("after", Text),
             ("find", Text),
             ("used", Flag),
         ]),
-        route("post", "/teams", "Create a team", post(owners::create::<Teams>)).body(&TEAM).limits().noted(),
-        route("get", "/teams/{team}", "Get a team", get(owners::show::<Teams>)).lead_and_money(),
-        route("patch", "/teams/{team}", "Update a team", patch(owners::update::<Teams>))
-            .body(&[&TEAM[..], &[version, keep]].concat())
+        route("post", "/teams", "Create a team", post(owners::create::<Teams>))
+            .body(&TEAM_FIELDS)
             .limits()
-            .noted(),
+            .self_audited(),
+        route("get", "/teams/{team}", "Get a team", get(owners::show::<Teams>)).for_lead_and_finance(),
+        route("patch", "/teams/{team}", "Update a team", patch(owners::update::<Teams>))
+            .body(&[&TEAM_FIELDS[..], &[version, keep]].concat())
+            .limits()
+            .self_audited(),
         route(
             "delete",
             "/teams/{team}",
             "Permanently delete a team and revoke its API keys",
             delete(owners::remove::<Teams>),
         )
-        .root()
-        .noted(),
+        .root_only()
+        .self_audited(),
         route(
             "put",
             "/people",
@@ -223,37 +230,43 @@ pub(super) fn routes() -> Vec<Route> {
             ("suspend_missing", Flag),
             ("dry_run", Flag),
         ])
-        .noted(),
-        route("put", "/spent-elsewhere", "Count spend from another gateway toward budgets", put(external_spend::count))
-            .body(&[("rows", Objects)])
-            .root()
-            .noted(),
+        .self_audited(),
+        route(
+            "put",
+            "/spent-elsewhere",
+            "Count spend from another gateway toward budgets",
+            put(external_spend::record_spend),
+        )
+        .body(&[("rows", Objects)])
+        .root_only()
+        .self_audited(),
         route(
             "put",
             "/used-elsewhere",
             "Import usage history from another gateway into reports",
-            put(external_spend::used),
+            put(external_spend::import_usage),
         )
         .body(&[("from", Text), ("rows", Objects)])
-        .root()
-        .note("usage.elsewhere"),
+        .root_only()
+        .audit_as("usage.elsewhere"),
         route(
             "get",
             "/profiles",
             "List limit profiles and how many keys, users and teams use each",
             get(profiles::list),
         )
-        .lead(),
+        .for_lead(),
         route("put", "/profiles/{profile}", "Create or update a limit profile", put(profiles::set))
             .body(&[("allowed_ips", Texts)])
             .limits()
-            .noted(),
-        route("delete", "/profiles/{profile}", "Delete an unused limit profile", delete(profiles::remove)).noted(),
+            .self_audited(),
+        route("delete", "/profiles/{profile}", "Delete an unused limit profile", delete(profiles::remove))
+            .self_audited(),
         route("get", "/database", "Show which database each node uses", get(database::show)),
         route("get", "/audit", "List audit log entries, newest first", get(owners::audit)).query(&[("before", Whole)]),
-        route("get", "/usage", "List or export usage records", get(usage::rows)).money().query(
+        route("get", "/usage", "List or export usage records", get(usage::rows)).for_finance().query(
             &[
-                &PERIOD[..],
+                &PERIOD_FIELDS[..],
                 &[
                     ("after", Text),
                     ("limit", Whole),
@@ -271,10 +284,10 @@ pub(super) fn routes() -> Vec<Route> {
             "Summarize usage by key, user, team, model, provider, tag, session, day or month",
             get(usage::summary),
         )
-        .lead_and_money()
+        .for_lead_and_finance()
         .query(
             &[
-                &PERIOD[..],
+                &PERIOD_FIELDS[..],
                 &[
                     ("by", Text),
                     ("format", Text),
@@ -290,17 +303,18 @@ pub(super) fn routes() -> Vec<Route> {
             .concat(),
         ),
         route("get", "/usage/verify", "Check usage records against the cluster's quota counters", get(usage::verify))
-            .money(),
-        route("get", "/usage/corrections", "List price corrections and closed months", get(corrections::list)).money(),
+            .for_finance(),
+        route("get", "/usage/corrections", "List price corrections and closed months", get(corrections::list))
+            .for_finance(),
         route("put", "/usage/closed", "Permanently close a month and all earlier months", put(corrections::close))
-            .money()
+            .for_finance()
             .body(&[("month", Text)])
-            .note("usage.close"),
+            .audit_as("usage.close"),
         route("post", "/usage/reconcile", "Compare a provider's invoice with recorded usage", post(invoices::compare))
-            .money()
+            .for_finance()
             .body(&[("vendor", Text), ("providers", Texts), ("time_zone", Text), ("lines", Objects)])
-            .looks(),
-        route("get", "/usage/{request}", "Get the usage records for a request ID", get(usage::calls)),
+            .read_only(),
+        route("get", "/usage/{request}", "Get the usage records for a request ID", get(usage::list_attempts)),
         route("get", "/firewall/stats", "Get guardrail match counts by rule and mode", get(firewall_stats::stats))
             .query(&[("since", Text), ("until", Text), ("by", Text)]),
         route("get", "/models", "List models and where each one is defined", get(models::list)),
@@ -315,28 +329,29 @@ pub(super) fn routes() -> Vec<Route> {
                 ("without_target", Text),
                 version,
             ])
-            .root()
-            .secret()
-            .noted(),
-        route("post", "/models/{*model}", "Send test requests to each target of a model", post(models::test)).noted(),
+            .root_only()
+            .redact_body()
+            .self_audited(),
+        route("post", "/models/{*model}", "Send test requests to each target of a model", post(models::test))
+            .self_audited(),
         route(
             "delete",
             "/models/{*model}",
             "Delete a model that was created through the admin API",
             delete(models::remove),
         )
-        .root()
-        .noted(),
+        .root_only()
+        .self_audited(),
         route("put", "/aliases/{*alias}", "Create or update a model alias", put(models::set_alias))
             .body(&[("model", Text), ("over_file", Flag)])
-            .noted(),
+            .self_audited(),
         route(
             "delete",
             "/aliases/{*alias}",
             "Delete a model alias that was created through the admin API",
             delete(models::remove_alias),
         )
-        .noted(),
+        .self_audited(),
         route(
             "get",
             "/config",
@@ -352,37 +367,39 @@ pub(super) fn routes() -> Vec<Route> {
             put(config::apply),
         )
         .body(&[("models", Table), ("aliases", Table), ("dry_run", Flag), version])
-        .root()
-        .secret()
-        .noted(),
+        .root_only()
+        .redact_body()
+        .self_audited(),
         route("post", "/config/rollback", "Roll back models and aliases to an earlier version", post(config::rollback))
             .body(&[("to", Whole), ("dry_run", Flag)])
-            .root()
-            .noted(),
+            .root_only()
+            .self_audited(),
         route("get", "/pools", "List the limits of all models", get(pools::list)).query(&[("stale", Flag)]),
         route("get", "/pools/{*model}", "Get a model's limits", get(pools::show)).query(&[("stale", Flag)]),
-        route("put", "/pools/{*model}", "Update a model's limits", put(pools::set)).body(&POOL).note("pool.set"),
-        route("delete", "/pools/{*model}", "Delete a model's limits", delete(pools::remove)).note("pool.remove"),
+        route("put", "/pools/{*model}", "Update a model's limits", put(pools::set))
+            .body(&POOL_FIELDS)
+            .audit_as("pool.set"),
+        route("delete", "/pools/{*model}", "Delete a model's limits", delete(pools::remove)).audit_as("pool.remove"),
         route("get", "/quotas", "List the keys, users and teams that have quota usage", get(quotas::list))
-            .money()
+            .for_finance()
             .query(&[("after", Text), ("near", Whole)]),
         route("get", "/quotas/{scope}", "Get the quotas and budgets of a key, user or team", get(quotas::show))
-            .lead_and_money(),
-        route("get", "/extras", "List temporary quota increases", get(quota_increases::list)).money(),
-        route("put", "/quotas/{scope}/extra", "Increase a quota temporarily", put(quota_increases::give))
-            .lead()
+            .for_lead_and_finance(),
+        route("get", "/extras", "List temporary quota increases", get(quota_increases::list)).for_finance(),
+        route("put", "/quotas/{scope}/extra", "Increase a quota temporarily", put(quota_increases::grant))
+            .for_lead()
             .body(&[("quota", Text), ("amount", Whole), ("until", Text), ("on_top", Flag)])
-            .noted(),
+            .self_audited(),
         route("put", "/quotas/{scope}", "Set quotas and budgets (omitted fields stay unchanged)", put(quotas::set))
-            .lead()
+            .for_lead()
             .body(
                 &[&quotas[..], &[("soft_quotas", Texts), ("time_zone", Text), ("models", Texts), version, keep]]
                     .concat(),
             )
-            .noted(),
+            .self_audited(),
         route("post", "/quotas/{scope}/adjust", "Adjust the recorded usage of a quota", post(quotas::adjust))
             .body(&[("quota", Text), ("delta", Signed)])
-            .noted(),
+            .self_audited(),
         route("get", "/sessions", "List agent sessions and their usage", get(sessions::list))
             .query(&[("key", Text), ("after", Text)]),
         route("get", "/sessions/{*session}", "Get a session by ID or name", get(sessions::show))
@@ -390,7 +407,7 @@ pub(super) fn routes() -> Vec<Route> {
         route("put", "/sessions/{*session}", "Extend a session with more tokens or budget", put(sessions::extend))
             .query(&[("key", Text)])
             .body(&[("tokens", Whole), ("budget_nano_usd", Whole)])
-            .note("session.extend"),
+            .audit_as("session.extend"),
         route(
             "delete",
             "/sessions/{*session}",
@@ -398,7 +415,7 @@ pub(super) fn routes() -> Vec<Route> {
             delete(sessions::stop),
         )
         .query(&[("key", Text)])
-        .note("session.stop"),
+        .audit_as("session.stop"),
         route("get", "/replicas", "List the replicas of all models", get(replicas::list)),
         route("get", "/replicas/{*model}", "Get a model's replicas, shares and bookings", get(replicas::show)),
         route(
@@ -408,10 +425,10 @@ pub(super) fn routes() -> Vec<Route> {
             put(replicas::guarantee),
         )
         .body(&[("team", Text), ("percent", Whole), ("from", Text), ("until", Text)])
-        .note("guarantee.set"),
+        .audit_as("guarantee.set"),
         route("get", "/batches", "List batches for all API keys, newest first", get(batches::list))
             .query(&[("after", Text)]),
-        route("delete", "/batches/{batch}", "Cancel a batch", delete(batches::cancel)).note("batch.cancel"),
+        route("delete", "/batches/{batch}", "Cancel a batch", delete(batches::cancel)).audit_as("batch.cancel"),
         route("get", "/caches", "List the keys and teams that have response caching enabled", get(caches::list)),
         route(
             "put",
@@ -420,29 +437,35 @@ pub(super) fn routes() -> Vec<Route> {
             put(caches::set),
         )
         .body(&[("ttl_s", Whole), ("price_percent", Whole), ("models", Texts)])
-        .note("cache.set"),
+        .audit_as("cache.set"),
         route("delete", "/caches/{scope}", "Disable response caching for a key or team", delete(caches::remove))
-            .note("cache.remove"),
-        route("delete", "/caches/{scope}/answers", "Clear a response cache", delete(caches::clear)).note("cache.clear"),
-        route("get", "/prices", "List model prices", get(prices::list)).money(),
+            .audit_as("cache.remove"),
+        route("delete", "/caches/{scope}/answers", "Clear a response cache", delete(caches::clear))
+            .audit_as("cache.clear"),
+        route("get", "/prices", "List model prices", get(prices::list)).for_finance(),
         route("put", "/prices", "Import prices from a catalog, keeping manually set prices", put(price_import::import))
             .body(&[("prices", Objects), ("replace", Flag), ("dry_run", Flag)])
-            .noted(),
-        route("put", "/prices/{*model}", "Set a model's price", put(prices::set)).body(&price).noted(),
-        route("delete", "/prices/{*model}", "Delete a model's prices", delete(prices::remove)).noted(),
+            .self_audited(),
+        route("put", "/prices/{*model}", "Set a model's price", put(prices::set)).body(&price).self_audited(),
+        route("delete", "/prices/{*model}", "Delete a model's prices", delete(prices::remove)).self_audited(),
         route("get", "/builtin-prices", "Show whether built-in list prices are enabled", get(builtin_prices::show))
-            .money(),
+            .for_finance(),
         route("put", "/builtin-prices", "Enable or disable built-in list prices", put(builtin_prices::set))
             .body(&[("enabled", Flag)])
-            .noted(),
-        route("post", "/price-updates", "Update prices from the configured catalog now", post(price_updates::now))
-            .body(&[("accept", Flag)])
-            .noted(),
+            .self_audited(),
+        route(
+            "post",
+            "/price-updates",
+            "Update prices from the configured catalog now",
+            post(price_updates::update_now),
+        )
+        .body(&[("accept", Flag)])
+        .self_audited(),
         route("get", "/circuits", "List the circuit breakers of all targets", get(routing::list)),
         route("get", "/circuits/{*target}", "Get a target's circuit breaker", get(routing::show)),
         route("put", "/circuits/{*target}", "Open or close a circuit breaker manually", put(routing::set))
             .body(&[("state", Text)])
-            .note("circuit.set"),
+            .audit_as("circuit.set"),
         route(
             "get",
             "/target-keys",
@@ -456,9 +479,9 @@ pub(super) fn routes() -> Vec<Route> {
             put(target_keys::set),
         )
         .body(&[("key", Text), ("only", Flag), ("untested", Flag)])
-        .root()
-        .secret()
-        .note("target_key.set"),
+        .root_only()
+        .redact_body()
+        .audit_as("target_key.set"),
         route(
             "delete",
             "/target-keys/{*target}",
@@ -466,8 +489,8 @@ pub(super) fn routes() -> Vec<Route> {
             delete(target_keys::unset),
         )
         .query(&[("only", Flag), ("untested", Flag)])
-        .root()
-        .note("target_key.unset"),
+        .root_only()
+        .audit_as("target_key.unset"),
         route("get", "/firewall", "List guardrails and their status on each node", get(firewall::list)),
         route(
             "put",
@@ -475,15 +498,15 @@ pub(super) fn routes() -> Vec<Route> {
             "Create or update a guardrail (omitted fields stay unchanged)",
             put(firewall::set),
         )
-        .body(&[&RULE[..], &[version]].concat())
-        .noted(),
+        .body(&[&RULE_FIELDS[..], &[version]].concat())
+        .self_audited(),
         route(
             "delete",
             "/firewall/rules/{rule}",
             "Delete a custom guardrail, or reset a built-in one",
             delete(firewall::remove),
         )
-        .noted(),
+        .self_audited(),
         route("put", "/firewall/settings", "Update the settings that apply to all guardrails", put(firewall::settings))
             .body(&[
                 ("unreadable", Text),
@@ -492,13 +515,13 @@ pub(super) fn routes() -> Vec<Route> {
                 ("no_coding_agent", Text),
                 version,
             ])
-            .noted(),
+            .self_audited(),
         route("post", "/firewall/undo", "Undo the last guardrail change", post(firewall::undo))
             .body(&[version])
-            .noted(),
-        route("post", "/firewall/test", "Test guardrails on sample text without storing it", post(firewall::try_text))
+            .self_audited(),
+        route("post", "/firewall/test", "Test guardrails on sample text without storing it", post(firewall::test_text))
             .body(&[("text", Text), ("as", Text), ("rules", Objects)])
-            .looks(),
+            .read_only(),
         route("get", "/time-rules", "List schedules and show which ones are active", get(time_rules::list)),
         route("get", "/time-rules/{rule}", "Get a schedule", get(time_rules::show)),
         route(
@@ -508,22 +531,23 @@ pub(super) fn routes() -> Vec<Route> {
             put(time_rules::set),
         )
         .body(&[("days", Texts), ("from", Text), ("to", Text), ("time_zone", Text), ("set", Objects)])
-        .note("time_rule.set"),
-        route("delete", "/time-rules/{rule}", "Delete a schedule", delete(time_rules::remove)).note("time_rule.remove"),
+        .audit_as("time_rule.set"),
+        route("delete", "/time-rules/{rule}", "Delete a schedule", delete(time_rules::remove))
+            .audit_as("time_rule.remove"),
         route("get", "/routes/{*model}", "Explain how a request for a model would be routed", get(routing::explain)),
-        route("get", "/events", "List or follow the cluster's event log", get(events::since)).query(&[
+        route("get", "/events", "List or follow the cluster's event log", get(events::list)).query(&[
             ("from", Whole),
             ("last", Whole),
             ("wait_ms", Whole),
         ]),
-        route("get", "/events/{index}", "Get the cluster state at a log index or time", get(events::at)),
+        route("get", "/events/{index}", "Get the cluster state at a log index or time", get(events::ledger_at)),
         route("get", "/doctor", "List active issues with their impact and suggested fixes", get(doctor::findings)),
-        route("post", "/alerts/test", "Send a test alert and a test heartbeat", post(alerts::test)).looks(),
+        route("post", "/alerts/test", "Send a test alert and a test heartbeat", post(alerts::test)).read_only(),
         route(
             "get",
             "/refusals",
             "List recently rejected requests on this node or on all nodes",
-            get(doctor::refusals),
+            get(doctor::list_rejections),
         )
         .query(&[("id", Text), ("key", Text), ("reason", Text), ("limit", Whole), ("all_nodes", Flag)]),
         route(
@@ -533,35 +557,40 @@ pub(super) fn routes() -> Vec<Route> {
             get(doctor::activity),
         )
         .query(&[("all_nodes", Flag)]),
-        route("get", "/why", "Explain why a request was served, delayed or rejected", get(explain_request::story))
-            .lead()
-            .query(&[("id", Text), ("key", Text), ("at", Text)]),
+        route(
+            "get",
+            "/why",
+            "Explain why a request was served, delayed or rejected",
+            get(explain_request::explain_any),
+        )
+        .for_lead()
+        .query(&[("id", Text), ("key", Text), ("at", Text)]),
         route(
             "post",
             "/preview",
             "Preview how limit changes would have affected past requests",
             post(preview::preview),
         )
-        .lead()
-        .body(&[&TIME[..], &[("changes", Objects), ("requests_max", Whole)]].concat())
-        .looks(),
+        .for_lead()
+        .body(&[&TIME_FIELDS[..], &[("changes", Objects), ("requests_max", Whole)]].concat())
+        .read_only(),
         route(
             "get",
             "/advice",
             "Get recommendations for limits that are never reached or often reached",
             get(advice::advice),
         )
-        .query(&[&TIME[..], &[("requests_max", Whole)]].concat()),
+        .query(&[&TIME_FIELDS[..], &[("requests_max", Whole)]].concat()),
         route("get", "/damage", "Show which keys were rejected or charged under a limit", get(limit_impact::show))
             .query(&damaged),
         route(
             "post",
             "/damage",
             "Refund usage that was charged under a limit to the current quota periods",
-            post(limit_impact::repair),
+            post(limit_impact::refund),
         )
         .body(&damaged)
-        .noted(),
+        .self_audited(),
     ];
     routes.extend(cluster_routes::routes());
     routes

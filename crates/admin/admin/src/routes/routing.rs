@@ -3,7 +3,7 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::principal::Who;
+use super::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
 use crate::{targets::circuits, targets::route_view};
 use axum::extract::{Request, State};
@@ -22,18 +22,18 @@ pub(super) async fn show(State(admin): State<Admin>, PathName(target): PathName)
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(target): PathName,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let state = fields.text("state")?;
-    fields.done()?;
+    fields.finish()?;
     let open = match state.as_deref() {
         Some("open") => true,
         Some("closed") => false,
         _ => return Err(AdminError::invalid("state", "must be `open` or `closed`")),
     };
-    let view = circuits::set_of(&admin.app, &target, open, &who.actor.to_string()).await?;
+    let view = circuits::set_for_target(&admin.app, &target, open, &who.actor.to_string()).await?;
     tracing::info!(circuit = %target, open, by = %who.actor, "an operator changed the state of a circuit breaker");
     Ok(json(StatusCode::OK, &view))
 }

@@ -5,27 +5,27 @@ use super::Admin;
 use super::authentication::bearer;
 use super::fields::Fields;
 use crate::error::{AdminError, json};
-use crate::oidc::NotSignedIn;
+use crate::oidc::SignInError;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use http::StatusCode;
 use jobs::{Job, Schedule};
 use serde_json::json as value;
 use std::time::Duration;
-use store::format::moment;
-use store::identity::{ConsoleSession, KeyHash, OutsideChange, RouteGroup, SignInSecret, Verdicts};
+use store::format::rfc3339;
+use store::identity::{ConsoleSession, ExternalChange, KeyHash, LedgerView, RouteGroup, SignInSecret};
 
 const DAY_US: u64 = 86_400_000_000;
 /// The pause before a sign-out retries the database.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) async fn begun(State(admin): State<Admin>) -> Response {
-    json(StatusCode::OK, &value!({ "issuers": admin.issuers.begun().await }))
+pub(super) async fn list_providers(State(admin): State<Admin>) -> Response {
+    json(StatusCode::OK, &value!({ "issuers": admin.issuers.login_providers().await }))
 }
 
-pub(super) async fn signed_in(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+pub(super) async fn complete(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_body(request.into_body()).await?;
     let mut text = |name: &str| -> Result<String, AdminError> {
         fields.text(name)?.ok_or_else(|| AdminError::invalid(name, "is required"))
     };
@@ -34,22 +34,23 @@ pub(super) async fn signed_in(State(admin): State<Admin>, request: Request) -> R
     let verifier = text("verifier")?;
     let redirect_uri = text("redirect_uri")?;
     let nonce = text("nonce")?;
-    fields.done()?;
-    admin.needs_upgrade("SSO")?;
-    let done = admin.issuers.signed_in(&issuer, &code, &verifier, &redirect_uri, &nonce).await;
+    fields.finish()?;
+    admin.require_upgrade("SSO")?;
+    let done = admin.issuers.complete_sign_in(&issuer, &code, &verifier, &redirect_uri, &nonce).await;
     let done = done.map_err(|error| match error {
-        NotSignedIn::Unknown(_) => AdminError::invalid("issuer", error.to_string()),
-        NotSignedIn::Refused { .. } => AdminError::Forbidden(error.to_string()),
+        SignInError::Unknown(_) => AdminError::invalid("issuer", error.to_string()),
+        SignInError::Refused { .. } => AdminError::Forbidden(error.to_string()),
     })?;
     let is_upgraded = done.key_expiry.0.is_none() && admin.identity.is_upgraded_install().await?;
     let days = Some(done.key_expiry.days(is_upgraded)).filter(|days| *days > 0);
-    let keys_expire_at = days.map(|days| agreed_us().saturating_add(days.saturating_mul(DAY_US)).max(done.ends_at));
+    let keys_expire_at =
+        days.map(|days| cluster_wall_us().saturating_add(days.saturating_mul(DAY_US)).max(done.ends_at));
     let (person, secret) = admin.identity.sign_in(&done.vouched, done.ends_at, keys_expire_at).await?;
     let teams: Vec<String> =
-        admin.identity.teams_of(person.scope.id).await?.into_iter().map(|(_, name)| name).collect();
+        admin.identity.user_teams(person.scope.id).await?.into_iter().map(|(_, name)| name).collect();
     let shown = value!({
         "key": secret.expose(), "user": person.name, "team": person.team_name, "role": person.role.as_str(),
-        "ends_at": moment(done.ends_at), "teams": teams,
+        "ends_at": rfc3339(done.ends_at), "teams": teams,
     });
     Ok(json(StatusCode::CREATED, &shown))
 }
@@ -60,7 +61,7 @@ pub(super) async fn signed_in(State(admin): State<Admin>, request: Request) -> R
 pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let (head, _) = request.into_parts();
     let secret = bearer(&head.headers).ok_or(AdminError::Unauthorized)?;
-    let hash = KeyHash::of(secret);
+    let hash = KeyHash::from_secret(secret);
     let session = head.extensions.get::<ConsoleSession>();
     if let Some(session) = session {
         if admin.keys.is_revoked(&session.hash.0, &[]) {
@@ -95,7 +96,7 @@ pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Re
                 admin.identity.drop_revoked();
             }
             let job = Job::new("pending-sign-outs").uses_database();
-            admin.app.jobs().schedule(job, Schedule::until_success(RETRY), admin.clone(), move |admin| {
+            admin.app.jobs().schedule(job, Schedule::until_success(RETRY_DELAY), admin.clone(), move |admin| {
                 Box::pin(async move {
                     revoke_sign_in(admin, hash).await?;
                     Ok(())
@@ -116,14 +117,14 @@ async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError
     let mut secrets = admin.identity.cancel_device_logins(user, expires_at).await?;
     secrets.push(hash);
     secrets.retain(|secret| !admin.keys.is_revoked(&secret.0, &[]));
-    if !secrets.is_empty() && expires_at > agreed_us() {
+    if !secrets.is_empty() && expires_at > cluster_wall_us() {
         admin.keys.sign_out(&secrets, expires_at).await?;
         admin.identity.drop_revoked();
         let target_name = format!("user:{}", hex::encode(user));
         let action = "user.sign_out".to_owned();
         admin
             .identity
-            .note(OutsideChange { actor, action, target_kind: "user", target_name, detail: value!({}) })
+            .record_audit(ExternalChange { actor, action, target_kind: "user", target_name, detail: value!({}) })
             .await;
     }
     Ok(true)

@@ -6,14 +6,14 @@ use axum::body::Body;
 use engine::admission::{Admission, Options};
 use engine::marketplace::Marketplace;
 use engine::metrics::Metrics;
-use engine::{Answers, Parts};
+use engine::{Parts, ResponseStoreHandle};
 use gateway_config::{Dialect, Pool, Secret, Target};
 use ledger::model::{Epoch, Incarnation, NodeId, Priority};
 use raft::Replica;
 use raft::group::{Group, Settings};
 use serde_json::{Value, json};
 use store::db::sql::sql;
-use store::usage::{CallId, Intent, Journal, JournalOptions, RequestId, Settled, Shipper, Status};
+use store::usage::{CallId, Intent, Journal, JournalOptions, RequestId, SettledAttempt, Shipper, Status};
 use tower::ServiceExt;
 
 mod directory;
@@ -56,13 +56,13 @@ impl Fixture {
         let settings = Settings { jobs: identity.jobs().clone(), ..Settings::new(dir.path(), 1) };
         let group = Group::start(settings, Replica::new()).await.unwrap();
         let journal = Journal::open(&dir.path().join("journal"), &JournalOptions::default()).unwrap();
-        let options = Options::of(&config);
+        let options = Options::from_config(&config);
         let options = Options { node: NodeId(1), life: 1, data_dir: dir.path().to_owned(), ..options };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await.unwrap();
         let capacity = Arc::new(Capacity::new(ledger));
-        let prices = Arc::new(PriceBook::configured(config.prices.clone()));
+        let prices = Arc::new(PriceBook::from_configured(config.prices.clone()));
         let parts = Parts {
-            marketplace: Marketplace::off(),
+            marketplace: Marketplace::disabled(),
             node: NodeId(1),
             admission,
             identity: identity.clone(),
@@ -70,10 +70,10 @@ impl Fixture {
             board: capacity.clone(),
             circuits: capacity.circuits(&config.circuit),
             uploads: dir.path().to_owned(),
-            answers: Answers::off(),
+            answers: ResponseStoreHandle::disabled(),
             prices: prices.clone(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            doubles: engine::duplicate_instances::Doubles::default(),
+            doubles: engine::duplicate_instances::DuplicateInstances::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();
@@ -125,7 +125,7 @@ impl Fixture {
                 spent: 0,
                 started_wall_us: 1_790_000_000_000_000 + u64::from(number) * 1_000_000,
             };
-            let settled = Settled {
+            let settled = SettledAttempt {
                 status: Status::Ok,
                 prompt_tokens: 1,
                 completion_tokens: 1,
@@ -140,7 +140,7 @@ impl Fixture {
                 billed: None,
                 id_at_provider: (number == 1).then(|| "=theirs".into()),
             };
-            journal.intent(intent).unwrap().settle(&settled).unwrap();
+            journal.record_intent(intent).unwrap().settle(&settled).unwrap();
         }
         Shipper::new(journal, self.identity.database().clone()).ship().await.unwrap();
     }

@@ -2,9 +2,9 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::principal::{Action, Who};
+use super::principal::{Action, AdminPrincipal};
 use crate::error::{AdminError, json};
-use crate::limits::time_rule_views::{HeldLimits, TimeRuleEdit};
+use crate::limits::time_rule_views::{ManualLimits, TimeRuleEdit};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -23,10 +23,10 @@ pub(super) async fn show(State(admin): State<Admin>, PathName(rule): PathName) -
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(rule): PathName,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let edit = edit(Fields::of_body(request.into_body()).await?)?;
+    let edit = edit(Fields::from_body(request.into_body()).await?)?;
     let view = admin.time_rules.set(&rule, edit, &who.actor.to_string()).await?;
     tracing::info!(rule = view.name, by = %who.actor, "saved a schedule");
     Ok(json(StatusCode::OK, &view))
@@ -45,14 +45,14 @@ pub(super) fn edit(mut fields: Fields) -> Result<TimeRuleEdit, AdminError> {
             None
         },
     };
-    fields.done()?;
+    fields.finish()?;
     Ok(edit)
 }
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
     PathName(rule): PathName,
-    who: Who,
+    who: AdminPrincipal,
 ) -> Result<Response, AdminError> {
     let view = admin.time_rules.remove(&rule, &who.actor.to_string()).await?;
     tracing::info!(rule = view.name, by = %who.actor, "deleted a schedule");
@@ -60,24 +60,24 @@ pub(super) async fn remove(
 }
 
 /// Rejects `keep` from a caller who cannot override schedules.
-pub(super) fn check_keep(who: &Who, keep: bool) -> Result<(), AdminError> {
+pub(super) fn check_keep(who: &AdminPrincipal, keep: bool) -> Result<(), AdminError> {
     if keep { who.authorize(Action::OverrideSchedule) } else { Ok(()) }
 }
 
 /// Stops active schedules from overwriting limits that were set manually. This lasts until the next schedule
 /// transition, or indefinitely with `keep`.
-pub(super) async fn hold(
+pub(super) async fn pin_limits(
     admin: &Admin,
     scope: Scope,
     limits: &LimitsChange,
     priority: bool,
     keep: bool,
-    who: &Who,
+    who: &AdminPrincipal,
 ) -> Result<(), AdminError> {
     if who.authorize(Action::OverrideSchedule).is_err() {
         // A lead's limits apply outside the hours of an admin's schedule.
         return Ok(());
     }
-    let kinds = limits.by_time().into_iter().chain(priority.then_some(TimedKind::Priority)).collect();
-    admin.time_rules.hold(HeldLimits { scope, kinds, keep }, &who.actor.to_string()).await
+    let kinds = limits.timed_kinds().into_iter().chain(priority.then_some(TimedKind::Priority)).collect();
+    admin.time_rules.pin_limits(ManualLimits { scope, kinds, keep }, &who.actor.to_string()).await
 }

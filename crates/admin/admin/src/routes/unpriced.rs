@@ -2,14 +2,14 @@
 
 use super::{Admin, builtin_prices};
 use engine::active_findings::Finding;
-use engine::price_lookup::first_price;
+use engine::price_lookup::first_target_price;
 use ledger::model::Scope;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::db::sql::sql;
-use store::format::{moment, word};
+use store::format::{rfc3339, shell_quote};
 use store::identity::{Caller, ModelPatterns};
 
 /// The number of models or keys that a message lists.
@@ -17,7 +17,7 @@ const LISTED_MAX: usize = 10;
 
 /// The models without a price, each with the names that lead to it: its own, its aliases, and the models that fall back to it.
 #[derive(Clone, PartialEq, Eq)]
-struct Unpriced(BTreeMap<String, BTreeSet<String>>);
+struct UnpricedModels(BTreeMap<String, BTreeSet<String>>);
 
 /// The first keys with a budget that can reach a model without a price, and those models.
 type Exposure = (Vec<Arc<Caller>>, Vec<String>);
@@ -27,17 +27,17 @@ type Exposure = (Vec<Arc<Caller>>, Vec<String>);
 pub(super) struct LastSearch(Arc<Mutex<Option<(SearchInput, Exposure)>>>);
 
 /// The models, the number of the database's last change, and the minute. A search is repeated when one of them changes.
-type SearchInput = (Unpriced, Option<u64>, u64);
+type SearchInput = (UnpricedModels, Option<u64>, u64);
 
-impl Unpriced {
+impl UnpricedModels {
     /// Collects the models without a price. `behind_patterns` contains the names of additional such models.
     fn new(admin: &Admin, behind_patterns: Vec<String>) -> Self {
-        let all = admin.prices.without_price().into_iter().chain(behind_patterns);
+        let all = admin.prices.unpriced_models().into_iter().chain(behind_patterns);
         let mut models: BTreeMap<_, _> = all.map(|model| (model.clone(), BTreeSet::from([model]))).collect();
         if models.is_empty() {
             return Self(models);
         }
-        let configured = admin.app.pools.configured();
+        let configured = admin.app.pools.served_config();
         let aliases = configured.served.aliases.iter().map(|(alias, model)| (alias.as_str(), model.as_str()));
         let others = configured.served.pools().flat_map(|(name, pool)| {
             pool.fallback.iter().chain([&pool.larger_model]).map(move |other| (name, other.as_str()))
@@ -60,7 +60,7 @@ impl Unpriced {
     }
 }
 
-fn listed<T: AsRef<str>>(names: &[T]) -> String {
+fn join_names<T: AsRef<str>>(names: &[T]) -> String {
     let first: Vec<_> = names.iter().take(LISTED_MAX).map(AsRef::as_ref).collect();
     let more = if names.len() > LISTED_MAX { " and others" } else { "" };
     format!("{}{more}", first.join(", "))
@@ -70,24 +70,27 @@ fn remedy(model: &str) -> String {
     format!(
         "Set a price with `gateway model price set {} --input-price USD --output-price USD`, or mark the model as \
          free with `--free`",
-        word(model)
+        shell_quote(model)
     )
 }
 
 fn warning(models: &[String]) -> Option<String> {
     let remedy = remedy(models.first()?);
-    Some(format!("The budget does not limit these models, because they have no price: {}. {remedy}.", listed(models)))
+    Some(format!(
+        "The budget does not limit these models, because they have no price: {}. {remedy}.",
+        join_names(models)
+    ))
 }
 
 /// Returns a warning if the key has a budget, of its own or through its user or team, and can reach a model without a price.
 pub(super) fn note_for_key(admin: &Admin, key: &Caller) -> Option<String> {
-    let unpriced = key.has_budget().then(|| Unpriced::new(admin, Vec::new()))?;
+    let unpriced = key.has_budget().then(|| UnpricedModels::new(admin, Vec::new()))?;
     warning(&unpriced.reachable(&key.models).map(str::to_owned).collect::<Vec<_>>())
 }
 
 /// Adds the same warning for the keys of `owner` to the `notes` of a response.
 pub(super) async fn add_note(admin: &Admin, owner: Scope, shown: &mut Value) {
-    if let Some(note) = warning(&exposed(admin, &Unpriced::new(admin, Vec::new()), Some(owner)).await.1) {
+    if let Some(note) = warning(&find_exposure(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await.1) {
         let mut notes = shown["notes"].as_array().cloned().unwrap_or_default();
         notes.push(note.into());
         shown["notes"] = notes.into();
@@ -96,34 +99,34 @@ pub(super) async fn add_note(admin: &Admin, owner: Scope, shown: &mut Value) {
 
 /// Returns the names that were served yesterday or today through a pattern, and have no price. Only a request reveals such a name, for
 /// example the name of a model that is newer than the list prices.
-async fn behind_patterns(admin: &Admin) -> Vec<String> {
-    if !admin.prices.served().iter().any(|served| served.model.contains('*')) {
+async fn unpriced_pattern_matches(admin: &Admin) -> Vec<String> {
+    if !admin.prices.served_models().iter().any(|served| served.model.contains('*')) {
         return Vec::new();
     }
     let query = sql("SELECT DISTINCT g.model FROM usage_days AS d JOIN usage_groups AS g ON g.id = d.group_id \
                      WHERE d.utc_day >= $1 AND d.incomplete > 0 AND d.cost_nano_usd = 0 ORDER BY 1 LIMIT 1000");
     let query = query.bind((base::clock::wall_us() / 86_400_000_000).saturating_sub(1));
-    let rows = admin.identity.while_up(admin.identity.database().all(query)).await.unwrap_or_default();
+    let rows = admin.identity.while_up(admin.identity.database().fetch_all(query)).await.unwrap_or_default();
     let lacks_price = |name: &String| {
         let found = admin.app.pools.find(name).filter(|found| found.pool.label.contains('*'));
-        found.is_some_and(|found| first_price(&*admin.app.prices, name, &found).is_none())
+        found.is_some_and(|found| first_target_price(&*admin.app.prices, name, &found).is_none())
     };
     rows.iter().filter_map(|row| row.text("model").ok()).filter(lacks_price).collect()
 }
 
-async fn exposed_anywhere(admin: &Admin) -> Exposure {
-    let unpriced = Unpriced::new(admin, behind_patterns(admin).await);
+async fn global_exposure(admin: &Admin) -> Exposure {
+    let unpriced = UnpricedModels::new(admin, unpriced_pattern_matches(admin).await);
     let input = (unpriced, admin.identity.last_change().await.ok(), base::clock::boot_us() / 60_000_000);
     let last = || admin.unpriced_search.0.lock();
     if let Some((_, found)) = last().as_ref().filter(|(known, _)| *known == input) {
         return found.clone();
     }
-    let found = exposed(admin, &input.0, None).await;
+    let found = find_exposure(admin, &input.0, None).await;
     *last() = Some((input, found.clone()));
     found
 }
 
-async fn exposed(admin: &Admin, unpriced: &Unpriced, owner: Option<Scope>) -> Exposure {
+async fn find_exposure(admin: &Admin, unpriced: &UnpricedModels, owner: Option<Scope>) -> Exposure {
     if unpriced.0.is_empty() {
         return Default::default();
     }
@@ -138,7 +141,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     let finding = |kind: &str, what: String, hits: String, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),
-        since: moment(base::clock::wall_us()),
+        since: rfc3339(base::clock::wall_us()),
         what,
         hits,
         next,
@@ -146,24 +149,24 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     };
     let mut found = Vec::new();
     let Ok(setting) = admin.identity.list_price_setting().await else { return found };
-    let covered: Vec<_> = builtin_prices::covered(admin).into_iter().map(|served| served.model).collect();
+    let covered: Vec<_> = builtin_prices::covered_models(admin).into_iter().map(|served| served.model).collect();
     if !setting.is_enabled && !setting.is_explicit && !covered.is_empty() {
         found.push(finding(
             "builtin_prices_available",
-            format!("Built-in list prices are available for models that have no price: {}", listed(&covered)),
+            format!("Built-in list prices are available for models that have no price: {}", join_names(&covered)),
             "Reports and budgets count requests to these models as $0".to_owned(),
             "Review the prices with `gateway model price builtin`, then run `gateway model price builtin enable` or \
              `gateway model price builtin disable`"
                 .to_owned(),
         ));
     }
-    let (keys, models) = exposed_anywhere(admin).await;
+    let (keys, models) = global_exposure(admin).await;
     if let Some(first) = models.first() {
         let names: Vec<_> = keys.iter().map(|key| &*key.key_name).collect();
         found.push(finding(
             "budget_without_price",
-            format!("Keys with a budget can use models that have no price: {}", listed(&models)),
-            format!("These requests count as $0 toward the budgets of these keys: {}", listed(&names)),
+            format!("Keys with a budget can use models that have no price: {}", join_names(&models)),
+            format!("These requests count as $0 toward the budgets of these keys: {}", join_names(&names)),
             remedy(first),
         ));
     }

@@ -8,9 +8,9 @@
 mod peer_messages;
 mod store;
 
-pub(crate) use peer_messages::NodeStanding;
-pub(crate) use peer_messages::is_of;
-pub(crate) use store::{Written, hash};
+pub(crate) use peer_messages::NodeSyncStatus;
+pub(crate) use peer_messages::is_for_kind;
+pub(crate) use store::{VersionedDocument, hash};
 
 use crate::error::AdminError;
 use futures_util::StreamExt;
@@ -19,9 +19,9 @@ use futures_util::stream::FuturesUnordered;
 use ledger::entry::{Op, Outcome};
 use ledger::state::State;
 use parking_lot::Mutex;
-use peer_messages::Answer;
+use peer_messages::PeerResponse;
 use raft::group::Role;
-use raft::{Leader, Replica, SettingsMessage, Unproposed, Version, Versions};
+use raft::{Leader, ProposeError, Replica, SettingsMessage, Version, Versions};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -32,30 +32,30 @@ use tokio::sync::oneshot;
 /// The maximum size of a document. Nodes send a document in a single message.
 const BYTES_MAX: usize = 8 << 20;
 
-/// The delay before a node requests a missing document again. In all other cases, the node checks every `LOOK_EVERY`.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The delay before a node requests a missing document again. In all other cases, the node checks every `POLL_INTERVAL`.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The slowest expected transfer of a document, which extends the timeout.
 const BYTES_PER_MS: usize = 1_000;
 
 /// The maximum time that another node can take to send a document.
-const GIVE_WITHIN: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum time that startup waits for a document that other nodes have. A new connection and the exchange take four round trips, 600 ms
 /// at the largest supported distance. A slower exchange continues in the background.
-const START_WITHIN: Duration = Duration::from_secs(1);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum time that a change waits until the reachable nodes apply it. They already have the document, so this takes about two round
 /// trips, 300 ms at the largest supported distance. The response lists any node that is late.
-const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
-const IN_FORCE_AGAIN: Duration = Duration::from_millis(20);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The ledger's reference to a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct DocumentRef {
     /// The version number, which each change increments by one. Zero means that there has never been a document.
     pub number: u64,
     /// The SHA-256 hash of the document.
@@ -73,38 +73,38 @@ pub(crate) trait Kind: Send + Sync + 'static {
     /// The prefix of these documents' names in peer messages. Provider API keys use JSON names instead.
     const PREFIX: &'static str;
     /// A description of the documents' contents, for messages.
-    const WHAT: &'static str;
+    const DESCRIPTION: &'static str;
     /// A description of how a node with an unreadable file behaves until it receives the document from another node.
-    const WITHOUT: &'static str;
+    const FALLBACK_NOTE: &'static str;
     /// The CLI command that shows the settings in effect.
-    const SHOWN_BY: &'static str;
+    const SHOW_COMMAND: &'static str;
 
     /// Returns the ledger's reference to the current document.
-    fn named(state: &State) -> Named;
+    fn current_ref(state: &State) -> DocumentRef;
     /// Returns the document's version number, which is watched for changes.
-    fn number(versions: &Versions) -> u64;
+    fn version(versions: &Versions) -> u64;
     /// Returns the operation that makes the ledger refer to another document.
-    fn op(named: Named, by: &str) -> Op;
+    fn op(named: DocumentRef, by: &str) -> Op;
     /// Returns whether this build supports every feature that `body` uses.
-    fn is_known(body: &str) -> bool;
+    fn is_supported(body: &str) -> bool;
     /// Returns the version number of the document in effect on this node, if any.
-    fn in_force(&self) -> Option<u64>;
+    fn active_version(&self) -> Option<u64>;
     /// Applies a document body and returns whether that succeeded.
-    fn put(&self, body: &str) -> bool;
+    fn apply(&self, body: &str) -> bool;
     /// Records whether this node lacks the document that the ledger refers to.
     fn set_behind(&self, is_behind: bool);
 }
 
 /// The new document that a change produces.
-pub(crate) struct Next {
+pub(crate) struct NextDocument {
     /// The text of the document.
     pub body: String,
-    /// Whether a node that lacks the document must stop using the previous version, as in [`Named`].
+    /// Whether a node that lacks the document must stop using the previous version, as in [`DocumentRef`].
     pub acts: bool,
 }
 
 /// The state from which a change starts.
-pub(crate) struct Present {
+pub(crate) struct CurrentDocument {
     /// The version number of the next document.
     pub number: u64,
     /// The current document. This is `None` before the first document exists, and if `is_lost` is set.
@@ -114,7 +114,7 @@ pub(crate) struct Present {
 }
 
 /// The replicated documents of one type. Clones share the same state.
-pub(crate) struct Documents<K>(Arc<Shared<K>>);
+pub(crate) struct Documents<K>(Arc<DocumentsInner<K>>);
 
 impl<K> Clone for Documents<K> {
     fn clone(&self) -> Self {
@@ -122,7 +122,7 @@ impl<K> Clone for Documents<K> {
     }
 }
 
-pub(crate) struct Shared<K> {
+pub(crate) struct DocumentsInner<K> {
     kind: K,
     leader: Leader,
     /// The documents on disk. The lock is held while the file is written, so only threads that may block can take it.
@@ -133,7 +133,7 @@ pub(crate) struct Shared<K> {
 
 /// A node's status with respect to the document that the ledger refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum SyncStatus {
     /// The document is in effect on this node.
     Holds,
     /// The node does not have the document.
@@ -153,9 +153,12 @@ impl<K> fmt::Debug for Documents<K> {
 impl<K: Kind> Documents<K> {
     /// Opens the store and applies the document on this node's disk.
     pub(crate) async fn open(kind: K, leader: Leader, data_dir: &Path) -> Self {
-        let store = Store::open(data_dir.join(K::FILE), K::WHAT, K::WITHOUT);
-        let documents = Self(Arc::new(Shared { kind, leader, store: Mutex::new(store), changing: Default::default() }));
-        documents.with_store(|shared, store| store.held().present().is_some_and(|written| shared.put(written))).await;
+        let store = Store::open(data_dir.join(K::FILE), K::DESCRIPTION, K::FALLBACK_NOTE);
+        let documents =
+            Self(Arc::new(DocumentsInner { kind, leader, store: Mutex::new(store), changing: Default::default() }));
+        documents
+            .with_store(|shared, store| store.documents().active().is_some_and(|written| shared.apply(written)))
+            .await;
         documents
     }
 
@@ -170,42 +173,42 @@ impl<K: Kind> Documents<K> {
     }
 
     /// Starts the job that applies the document that the ledger refers to. The job runs until the node shuts down.
-    pub(crate) async fn keep_up(&self) {
+    pub(crate) async fn start_sync(&self) {
         let (settled, first) = oneshot::channel();
         let job = jobs::Job::new(K::JOB).reported_elsewhere();
         self.0.leader.group().jobs().supervise(job, (self.clone(), Some(settled)), |(documents, settled), reporter| {
-            Box::pin(documents.follow(settled, reporter))
+            Box::pin(documents.run_sync(settled, reporter))
         });
-        let _ = tokio::time::timeout(START_WITHIN, first).await;
+        let _ = tokio::time::timeout(STARTUP_TIMEOUT, first).await;
     }
 
     async fn with_store<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Shared<K>, &mut Store) -> T + Send + 'static,
+        work: impl FnOnce(&DocumentsInner<K>, &mut Store) -> T + Send + 'static,
     ) -> Option<T> {
         let shared = self.0.clone();
         let work = move || work(&shared, &mut shared.store.lock());
         tokio::task::spawn_blocking(work).await.ok()
     }
 
-    async fn follow(&self, settled: &mut Option<oneshot::Sender<()>>, reporter: &jobs::Reporter) {
+    async fn run_sync(&self, settled: &mut Option<oneshot::Sender<()>>, reporter: &jobs::Reporter) {
         let mut changes = self.0.leader.group().with_machine(Replica::changes);
         loop {
-            let number = K::number(&changes.borrow_and_update());
-            let standing = self.settle().await;
+            let number = K::version(&changes.borrow_and_update());
+            let standing = self.sync_once().await;
             match standing {
-                Standing::Holds => reporter.success(),
-                Standing::Ahead => reporter.skip(),
-                Standing::Lacks | Standing::Unusable => {
+                SyncStatus::Holds => reporter.success(),
+                SyncStatus::Ahead => reporter.skip(),
+                SyncStatus::Lacks | SyncStatus::Unusable => {
                     reporter.failure(&"this node does not have the latest version of the settings")
                 }
             }
-            if let Some(settled) = settled.take_if(|_| standing != Standing::Lacks) {
+            if let Some(settled) = settled.take_if(|_| standing != SyncStatus::Lacks) {
                 // Startup may have stopped waiting.
                 let _ = settled.send(());
             }
-            let wait = if standing == Standing::Lacks { ASK_AGAIN } else { LOOK_EVERY };
-            let changed = changes.wait_for(|versions| K::number(versions) != number);
+            let wait = if standing == SyncStatus::Lacks { RETRY_DELAY } else { POLL_INTERVAL };
+            let changed = changes.wait_for(|versions| K::version(versions) != number);
             // A closed channel means that Raft has stopped, and the node is shutting down.
             if tokio::time::timeout(wait, changed).await.is_ok_and(|changed| changed.is_err()) {
                 return;
@@ -215,47 +218,53 @@ impl<K: Kind> Documents<K> {
 
     /// Applies the document that the ledger refers to. If this node lacks the document, immediately requests it from
     /// the other nodes.
-    async fn settle(&self) -> Standing {
-        let standing = self.look().await;
-        if standing != Standing::Lacks {
+    async fn sync_once(&self) -> SyncStatus {
+        let standing = self.apply_stored().await;
+        if standing != SyncStatus::Lacks {
             return standing;
         }
-        let wanted = self.0.named().hash;
-        let message =
-            SettingsMessage { known: vec![peer_messages::wanted(K::PREFIX, &wanted)], ..SettingsMessage::default() };
+        let wanted = self.0.current_ref().hash;
+        let message = SettingsMessage {
+            known: vec![peer_messages::fetch_request(K::PREFIX, &wanted)],
+            ..SettingsMessage::default()
+        };
         // Use the first response that contains the document, because another node may be unreachable.
-        let mut answers = self.ask(&message, GIVE_WITHIN);
+        let mut answers = self.query_peers(&message, TRANSFER_TIMEOUT);
         while let Some((node, answer)) = answers.next().await {
             let given = answer.map(|answer| answer.given).unwrap_or_default();
             if given.is_empty() {
                 continue;
             }
-            match self.with_store(move |_, store| take::<K>(store, given)).await {
-                Some(Ok(())) => return self.look().await,
+            match self.with_store(move |_, store| store_received::<K>(store, given)).await {
+                Some(Ok(())) => return self.apply_stored().await,
                 cause => {
                     tracing::error!(
                         node,
                         ?cause,
-                        what = K::WHAT,
+                        what = K::DESCRIPTION,
                         "failed to store settings received from another node"
                     );
-                    return Standing::Unusable;
+                    return SyncStatus::Unusable;
                 }
             }
         }
         standing
     }
 
-    async fn look(&self) -> Standing {
-        self.with_store(Shared::<K>::look).await.unwrap_or(Standing::Unusable)
+    async fn apply_stored(&self) -> SyncStatus {
+        self.with_store(DocumentsInner::<K>::apply_stored).await.unwrap_or(SyncStatus::Unusable)
     }
 
     /// Sends a message to all other members, and yields each member's resulting documents in order of response.
-    fn ask(&self, message: &SettingsMessage, within: Duration) -> FuturesUnordered<BoxFuture<'_, Answer>> {
+    fn query_peers(
+        &self,
+        message: &SettingsMessage,
+        within: Duration,
+    ) -> FuturesUnordered<BoxFuture<'_, PeerResponse>> {
         let group = self.0.leader.group();
         let own = group.identity().node_id;
         let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
-        let ask = |id| -> BoxFuture<'_, Answer> {
+        let ask = |id| -> BoxFuture<'_, PeerResponse> {
             let message = message.clone();
             Box::pin(async move { (id, group.exchange(id, message, within).await) })
         };
@@ -263,37 +272,40 @@ impl<K: Kind> Documents<K> {
     }
 
     /// Returns the documents that each node has, including this node, sorted by node ID.
-    async fn nodes(&self, hash: Hash) -> Vec<Answer> {
+    async fn nodes(&self, hash: Hash) -> Vec<PeerResponse> {
         let own = self.0.leader.group().identity().node_id;
-        let known = self.with_store(|_, store| peer_messages::known(K::PREFIX, store.held())).await.unwrap_or_default();
+        let known = self
+            .with_store(|_, store| peer_messages::inventory(K::PREFIX, store.documents()))
+            .await
+            .unwrap_or_default();
         // Claim the highest version so that no peer sends the document, even if this node lacks it.
         let known_here = raft::KnownSetting {
             version: Version { number: u64::MAX, node: 0 },
-            ..peer_messages::wanted(K::PREFIX, &hash)
+            ..peer_messages::fetch_request(K::PREFIX, &hash)
         };
         let mut all = vec![(own, Ok(SettingsMessage { known, ..SettingsMessage::default() }))];
         let message = SettingsMessage { known: vec![known_here], ..SettingsMessage::default() };
-        all.extend(self.ask(&message, ANSWER_WITHIN).collect::<Vec<_>>().await);
+        all.extend(self.query_peers(&message, PEER_TIMEOUT).collect::<Vec<_>>().await);
         all.sort_by_key(|(id, _)| *id);
         all
     }
 
     /// Returns the document in effect on this node, if any.
-    pub(crate) async fn present(&self) -> Option<String> {
-        self.with_store(|_, store| store.held().present().map(|written| written.body.clone())).await?
+    pub(crate) async fn active_body(&self) -> Option<String> {
+        self.with_store(|_, store| store.documents().active().map(|written| written.body.clone())).await?
     }
 
     /// Returns the ledger's reference to the document, and whether each node has applied it. The list of nodes is empty
     /// if there has never been a document.
-    pub(crate) async fn standing(&self) -> (Named, Vec<NodeStanding>) {
-        let named = self.0.named();
+    pub(crate) async fn sync_status(&self) -> (DocumentRef, Vec<NodeSyncStatus>) {
+        let named = self.0.current_ref();
         let nodes = match named.number {
             0 => Vec::new(),
             _ => self
                 .nodes(named.hash)
                 .await
                 .iter()
-                .map(|answer| peer_messages::standing(K::PREFIX, answer, &named.hash))
+                .map(|answer| peer_messages::sync_status(K::PREFIX, answer, &named.hash))
                 .collect(),
         };
         (named, nodes)
@@ -301,7 +313,7 @@ impl<K: Kind> Documents<K> {
 
     /// Catches up with the cluster, and returns whether the latest document is then in effect on this node.
     pub(crate) async fn catch_up(&self) -> bool {
-        self.0.leader.catches_up().await && self.settle().await == Standing::Holds
+        self.0.leader.catch_up().await && self.sync_once().await == SyncStatus::Holds
     }
 
     /// Replicates the document that `edit` returns, if any, to all nodes. Returns whether there was a new document.
@@ -311,18 +323,18 @@ impl<K: Kind> Documents<K> {
         version: Option<u64>,
         by: &str,
         may: impl FnOnce(&State) -> Result<(), AdminError>,
-        edit: impl FnOnce(Present) -> Result<Option<Next>, AdminError> + Send + 'static,
+        edit: impl FnOnce(CurrentDocument) -> Result<Option<NextDocument>, AdminError> + Send + 'static,
     ) -> Result<bool, AdminError> {
         let _one = self.0.changing.lock().await;
-        if !self.0.leader.catches_up().await {
+        if !self.0.leader.catch_up().await {
             return Err(AdminError::Unavailable("a majority of the group".to_owned()));
         }
-        let named = self.0.leader.with_state(|state| may(state).map(|()| K::named(state)))?;
+        let named = self.0.leader.with_state(|state| may(state).map(|()| K::current_ref(state)))?;
         if version.is_some_and(|version| version != named.number) {
-            return Err(stale::<K>());
+            return Err(stale_error::<K>());
         }
-        let standing = self.settle().await;
-        if standing == Standing::Unusable {
+        let standing = self.sync_once().await;
+        if standing == SyncStatus::Unusable {
             let problem = "This node's version does not support the cluster's current settings. Upgrade the node, or \
                 send the request to another node.";
             return Err(AdminError::Conflict { field: "version".to_owned(), problem: problem.to_owned() });
@@ -330,41 +342,42 @@ impl<K: Kind> Documents<K> {
         let number = named.number + 1;
         // The edit can be slow, so it runs on a blocking thread.
         let edited = self.with_store(move |_, store| {
-            let body = store.held().present().map(|written| written.body.clone());
-            let is_lost = standing == Standing::Lacks;
-            edit(Present { number, body: body.filter(|_| !is_lost && number > 1), is_lost })
+            let body = store.documents().active().map(|written| written.body.clone());
+            let is_lost = standing == SyncStatus::Lacks;
+            edit(CurrentDocument { number, body: body.filter(|_| !is_lost && number > 1), is_lost })
         });
-        let Some(Next { body, acts }) = edited.await.ok_or(AdminError::Internal)?? else { return Ok(false) };
+        let Some(NextDocument { body, acts }) = edited.await.ok_or(AdminError::Internal)?? else { return Ok(false) };
         if body.len() > BYTES_MAX {
-            let problem = format!("The {} cannot exceed {} MB in total.", K::WHAT, BYTES_MAX >> 20);
+            let problem = format!("The {} cannot exceed {} MB in total.", K::DESCRIPTION, BYTES_MAX >> 20);
             return Err(AdminError::invalid("body", problem));
         }
-        let written = Written { version: Version { number, node: self.0.leader.group().identity().node_id }, body };
+        let written =
+            VersionedDocument { version: Version { number, node: self.0.leader.group().identity().node_id }, body };
         let hash = written.hash();
-        let outcome = self.decide(written, Named { number, hash, acts }, by).await;
+        let outcome = self.commit(written, DocumentRef { number, hash, acts }, by).await;
         if let Err(error) = outcome {
             // If the outcome is unknown, other nodes may still request the document from this node.
             if !matches!(error, AdminError::Indeterminate(_)) {
-                self.with_store(move |_, store| store.forget(&hash)).await;
+                self.with_store(move |_, store| store.remove(&hash)).await;
             }
             return Err(error);
         }
-        self.settle().await;
-        self.in_force().await;
+        self.sync_once().await;
+        self.wait_until_applied().await;
         Ok(true)
     }
 
     /// Stores a document on a majority of the voters, and then records the reference in the ledger.
-    async fn decide(&self, written: Written, named: Named, by: &str) -> Result<(), AdminError> {
+    async fn commit(&self, written: VersionedDocument, named: DocumentRef, by: &str) -> Result<(), AdminError> {
         let given = peer_messages::setting(K::PREFIX, &named.hash, &written);
         let kept = self.with_store(move |_, store| store.add(written)).await;
         kept.ok_or(AdminError::Internal)?.map_err(|cause| {
-            tracing::error!(%cause, what = K::WHAT, "failed to write the cluster's settings to disk");
+            tracing::error!(%cause, what = K::DESCRIPTION, "failed to write the cluster's settings to disk");
             AdminError::Internal
         })?;
-        let within = ANSWER_WITHIN + Duration::from_millis((given.body.len() / BYTES_PER_MS) as u64);
+        let within = PEER_TIMEOUT + Duration::from_millis((given.body.len() / BYTES_PER_MS) as u64);
         let message = SettingsMessage { given: vec![given], ..SettingsMessage::default() };
-        let others: Vec<Answer> = self.ask(&message, within).collect().await;
+        let others: Vec<PeerResponse> = self.query_peers(&message, within).collect().await;
         let group = self.0.leader.group();
         let own = group.identity().node_id;
         let voters: Vec<u64> =
@@ -373,12 +386,12 @@ impl<K: Kind> Documents<K> {
             *id == own
                 || others
                     .iter()
-                    .any(|(other, answer)| other == id && peer_messages::has(K::PREFIX, answer, &named.hash))
+                    .any(|(other, answer)| other == id && peer_messages::has_document(K::PREFIX, answer, &named.hash))
         };
         if voters.iter().filter(|id| has_it(id)).count() * 2 <= voters.len() {
             for (node, answer) in &others {
                 if let Err(why) = answer {
-                    tracing::warn!(node, why, what = K::WHAT, "a node did not accept the new settings");
+                    tracing::warn!(node, why, what = K::DESCRIPTION, "a node did not accept the new settings");
                 }
             }
             return Err(AdminError::Unavailable("a majority of the nodes".to_owned()));
@@ -386,35 +399,35 @@ impl<K: Kind> Documents<K> {
         match self.0.leader.propose(vec![K::op(named, by)]).await {
             Ok(outcomes) if outcomes == [Outcome::Done] => Ok(()),
             // Another node may have made the same change.
-            Ok(_) if self.0.named().hash == named.hash => Ok(()),
-            Ok(_) => Err(stale::<K>()),
-            Err(Unproposed::Indeterminate) => {
-                Err(AdminError::Indeterminate(format!("Run `{}` before you try again.", K::SHOWN_BY)))
+            Ok(_) if self.0.current_ref().hash == named.hash => Ok(()),
+            Ok(_) => Err(stale_error::<K>()),
+            Err(ProposeError::Indeterminate) => {
+                Err(AdminError::Indeterminate(format!("Run `{}` before you try again.", K::SHOW_COMMAND)))
             }
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
         }
     }
 
-    /// Waits until every reachable node has applied the latest document, for at most `IN_FORCE_WITHIN`.
-    async fn in_force(&self) {
+    /// Waits until every reachable node has applied the latest document, for at most `APPLY_TIMEOUT`.
+    async fn wait_until_applied(&self) {
         let until = async {
-            while self.standing().await.1.iter().any(|node| node.answers && !node.has_it) {
-                tokio::time::sleep(IN_FORCE_AGAIN).await;
+            while self.sync_status().await.1.iter().any(|node| node.answers && !node.has_it) {
+                tokio::time::sleep(APPLY_POLL_INTERVAL).await;
             }
         };
         // On timeout, the admin API response lists the nodes that have not applied the document yet.
-        let _ = tokio::time::timeout(IN_FORCE_WITHIN, until).await;
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, until).await;
     }
 
     /// Handles a peer message about these documents.
-    pub(crate) fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    pub(crate) fn handle_message(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             let answer = self.with_store(move |_, store| {
-                take::<K>(store, message.given)?;
-                let held = store.held();
+                store_received::<K>(store, message.given)?;
+                let held = store.documents();
                 Ok(SettingsMessage {
-                    given: peer_messages::given(K::PREFIX, held, &message.known),
-                    known: peer_messages::known(K::PREFIX, held),
+                    given: peer_messages::requested_documents(K::PREFIX, held, &message.known),
+                    known: peer_messages::inventory(K::PREFIX, held),
                 })
             });
             answer.await.unwrap_or_else(|| Err("the node failed to read its stored settings".to_owned()))
@@ -422,62 +435,64 @@ impl<K: Kind> Documents<K> {
     }
 }
 
-impl<K: Kind> Shared<K> {
+impl<K: Kind> DocumentsInner<K> {
     /// Returns the reference to the current document in this node's copy of the ledger.
-    fn named(&self) -> Named {
-        self.leader.with_state(K::named)
+    fn current_ref(&self) -> DocumentRef {
+        self.leader.with_state(K::current_ref)
     }
 
     /// Applies the document that the ledger refers to, if it is in this node's store.
-    fn look(&self, store: &mut Store) -> Standing {
-        let named = self.named();
-        let held = store.held();
+    fn apply_stored(&self, store: &mut Store) -> SyncStatus {
+        let named = self.current_ref();
+        let held = store.documents();
         if named.number == 0 {
-            return Standing::Holds;
+            return SyncStatus::Holds;
         }
         let Some(written) = held.documents.get(&named.hash).cloned() else {
-            if held.present().is_some_and(|present| present.version.number > named.number) {
-                return Standing::Ahead;
+            if held.active().is_some_and(|present| present.version.number > named.number) {
+                return SyncStatus::Ahead;
             }
             self.kind.set_behind(named.acts);
-            return Standing::Lacks;
+            return SyncStatus::Lacks;
         };
-        if held.in_force == Some(named.hash) && self.kind.in_force() == Some(named.number) {
+        if held.in_force == Some(named.hash) && self.kind.active_version() == Some(named.number) {
             self.kind.set_behind(false);
-            return Standing::Holds;
+            return SyncStatus::Holds;
         }
-        if !self.put(&written) {
+        if !self.apply(&written) {
             self.kind.set_behind(named.acts);
-            return Standing::Unusable;
+            return SyncStatus::Unusable;
         }
-        if let Err(cause) = store.put_in_force(named.hash) {
-            tracing::error!(%cause, what = K::WHAT, "applied the cluster's settings but failed to write them to disk; \
+        if let Err(cause) = store.activate(named.hash) {
+            tracing::error!(%cause, what = K::DESCRIPTION, "applied the cluster's settings but failed to write them to disk; \
                 this node will fetch them again after a restart");
         }
-        Standing::Holds
+        SyncStatus::Holds
     }
 
-    fn put(&self, written: &Written) -> bool {
-        let is_in_force = self.kind.put(&written.body);
+    fn apply(&self, written: &VersionedDocument) -> bool {
+        let is_in_force = self.kind.apply(&written.body);
         if is_in_force {
-            tracing::info!(number = written.version.number, "applied the {}", K::WHAT);
+            tracing::info!(number = written.version.number, "applied the {}", K::DESCRIPTION);
         }
         is_in_force
     }
 }
 
-fn take<K: Kind>(store: &mut Store, given: Vec<raft::Setting>) -> Result<(), String> {
+fn store_received<K: Kind>(store: &mut Store, given: Vec<raft::Setting>) -> Result<(), String> {
     for setting in given {
         let written = peer_messages::read::<K>(setting)?;
-        store.add(written).map_err(|error| format!("the node failed to write the {} to disk: {error}", K::WHAT))?;
+        store
+            .add(written)
+            .map_err(|error| format!("the node failed to write the {} to disk: {error}", K::DESCRIPTION))?;
     }
     Ok(())
 }
 
-fn stale<K: Kind>() -> AdminError {
-    let what = K::WHAT;
+fn stale_error<K: Kind>() -> AdminError {
+    let what = K::DESCRIPTION;
     AdminError::Stale(format!(
         "The {what} were changed by another request. Review them with `{}` and try again.",
-        K::SHOWN_BY
+        K::SHOW_COMMAND
     ))
 }

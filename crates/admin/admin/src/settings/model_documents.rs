@@ -1,17 +1,17 @@
 //! Models that are added at runtime, replicated to all nodes as a document that the ledger refers to. A node that lacks
 //! the latest document continues to use the previous version.
 
-use crate::error::{AdminError, may_have};
+use crate::error::{AdminError, require_release};
 use crate::limits::declared_limits::SeedTable;
-use crate::limits::model_limits::{EditPlan, FileLimits, LimitWriter, NamedKeys, cluster_entries};
-use crate::settings::documents::{Documents, Kind, Named, Next, NodeStanding, Present};
+use crate::limits::model_limits::{EditPlan, FileLimits, LimitWriter, SpecifiedKeys, cluster_entries};
+use crate::settings::documents::{CurrentDocument, DocumentRef, Documents, Kind, NextDocument, NodeSyncStatus};
 use crate::settings::model_history::{Change, History};
 use crate::settings::model_validation::check;
 use crate::targets::key_rotation::TargetKeys;
 use base::clock;
 use engine::App;
 use engine::admission::start::{mode_op, seeds};
-use engine::routing::Configured;
+use engine::routing::ServedConfig;
 use gateway_config::{AddedModels, Config};
 use ledger::entry::Op;
 use ledger::model::{DegradedMode, ModelList};
@@ -27,23 +27,23 @@ use store::private_file;
 use tokio::time::Instant;
 
 /// The maximum number of attempts at a change when the models are being changed concurrently.
-const CHANGES_MAX: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
 /// The minimum interval between the cluster queries that requests for an unknown model trigger.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A function that edits the added models. It may be called several times.
-pub(crate) type Edit = Arc<dyn Fn(&mut AddedModels, &Configured) -> Result<(), AdminError> + Send + Sync>;
+pub(crate) type Edit = Arc<dyn Fn(&mut AddedModels, &ServedConfig) -> Result<(), AdminError> + Send + Sync>;
 
 /// An edit, and the limits that it specifies.
 pub(crate) struct ModelEdit {
     pub(crate) edit: Edit,
-    pub(crate) named: NamedKeys,
+    pub(crate) named: SpecifiedKeys,
 }
 
 impl From<Edit> for ModelEdit {
     fn from(edit: Edit) -> Self {
-        Self { edit, named: NamedKeys::new() }
+        Self { edit, named: SpecifiedKeys::new() }
     }
 }
 
@@ -95,7 +95,7 @@ impl Models {
         let configured = self.app.pools.change(change, |served, pools| {
             self.target_keys.prepare(pools);
             self.seeds.put(seeds(served));
-            self.prices.serve(served);
+            self.prices.set_served_models(served);
         });
         self.seeds.put_cluster_entries(cluster_entries(&configured));
     }
@@ -105,32 +105,32 @@ impl Kind for Models {
     const FILE: &'static str = "models.json";
     const JOB: &'static str = "model-sync";
     const PREFIX: &'static str = "models/";
-    const WHAT: &'static str = "model settings";
-    const WITHOUT: &'static str = "it serves only the models in its configuration file";
-    const SHOWN_BY: &'static str = "gateway model list";
+    const DESCRIPTION: &'static str = "model settings";
+    const FALLBACK_NOTE: &'static str = "it serves only the models in its configuration file";
+    const SHOW_COMMAND: &'static str = "gateway model list";
 
-    fn named(state: &State) -> Named {
+    fn current_ref(state: &State) -> DocumentRef {
         let ModelList { number, hash } = state.models();
-        Named { number, hash, acts: false }
+        DocumentRef { number, hash, acts: false }
     }
 
-    fn number(versions: &Versions) -> u64 {
+    fn version(versions: &Versions) -> u64 {
         versions.models
     }
 
-    fn op(Named { number, hash, .. }: Named, by: &str) -> Op {
+    fn op(DocumentRef { number, hash, .. }: DocumentRef, by: &str) -> Op {
         Op::SetModels { models: ModelList { number, hash }, by: by.into() }
     }
 
-    fn is_known(body: &str) -> bool {
+    fn is_supported(body: &str) -> bool {
         read(body).is_some()
     }
 
-    fn in_force(&self) -> Option<u64> {
+    fn active_version(&self) -> Option<u64> {
         Some(self.number.load(Ordering::Acquire)).filter(|&number| number > 0)
     }
 
-    fn put(&self, body: &str) -> bool {
+    fn apply(&self, body: &str) -> bool {
         let Some(document) = read(body) else {
             tracing::error!(
                 "the cluster's model settings use features that this version does not support; upgrade this node"
@@ -138,7 +138,7 @@ impl Kind for Models {
             return false;
         };
         let all = document.history.all().iter().flat_map(|change| [&change.before, &change.after]);
-        self.seeds.knew(all.flat_map(|models| models.models.keys().cloned()).collect());
+        self.seeds.record_added_models(all.flat_map(|models| models.models.keys().cloned()).collect());
         self.change(|_, added| *added = document.added);
         self.number.store(document.number, Ordering::Release);
         true
@@ -179,8 +179,8 @@ impl ModelDocuments {
     }
 
     /// Applies the limits that were edited in the node's file since it was last read.
-    pub(crate) async fn follow_file_limits(&self) {
-        self.file_limits.follow().await;
+    pub(crate) async fn apply_file_limits(&self) {
+        self.file_limits.apply_with_retry().await;
     }
 
     /// Returns the underlying replicated documents.
@@ -191,7 +191,7 @@ impl ModelDocuments {
     /// Catches up with the cluster's models. Concurrent callers share a single query to the cluster.
     pub(crate) async fn catch_up(&self) {
         let mut asked = self.asked.lock().await;
-        if asked.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
+        if asked.is_some_and(|at| at.elapsed() < CATCH_UP_INTERVAL) {
             return;
         }
         self.documents.catch_up().await;
@@ -209,27 +209,27 @@ impl ModelDocuments {
             });
         });
         if changed.await.is_ok() {
-            let served = self.documents.kind().app.pools.configured();
-            self.make_pools(&served.served).await;
-            self.follow_file_limits().await;
+            let served = self.documents.kind().app.pools.served_config();
+            self.create_pools(&served.served).await;
+            self.apply_file_limits().await;
         }
     }
 
     /// Returns the version of the models, and whether each node has applied it.
-    pub(crate) async fn standing(&self) -> (u64, Vec<NodeStanding>) {
-        let (named, nodes) = self.documents.standing().await;
+    pub(crate) async fn sync_status(&self) -> (u64, Vec<NodeSyncStatus>) {
+        let (named, nodes) = self.documents.sync_status().await;
         (named.number, nodes)
     }
 
     /// Rejects added models that a node would reject in its configuration file.
     pub(crate) fn check(&self, after: &AddedModels) -> Result<(), AdminError> {
-        let configured = self.documents.kind().app.pools.configured();
+        let configured = self.documents.kind().app.pools.served_config();
         check(&configured.file, &configured.added, after)
     }
 
     /// Returns the history of changes, oldest first.
     pub(crate) async fn history(&self) -> Vec<Change> {
-        let body = self.documents.present().await;
+        let body = self.documents.active_body().await;
         body.and_then(|body| read(&body)).unwrap_or_default().history.all().to_vec()
     }
 
@@ -239,15 +239,15 @@ impl ModelDocuments {
         let ModelEdit { edit, named } = edit;
         let mut tries = 0;
         loop {
-            let before = self.documents.kind().app.pools.configured();
+            let before = self.documents.kind().app.pools.served_config();
             let mut added = before.added.clone();
             edit(&mut added, &before)?;
-            let (served, _) = before.file.with(&added);
-            self.make_pools(&served).await;
-            let outcome = self.decide(edit.clone(), named.clone(), version, by).await;
+            let (served, _) = before.file.with_added(&added);
+            self.create_pools(&served).await;
+            let outcome = self.commit(edit.clone(), named.clone(), version, by).await;
             tries += 1;
             match outcome {
-                Err(AdminError::Stale(_)) if version.is_none() && tries < CHANGES_MAX => {}
+                Err(AdminError::Stale(_)) if version.is_none() && tries < ATTEMPTS_MAX => {}
                 Err(error) => return Err(error),
                 Ok(plan) => {
                     plan.apply(&self.limits).await?;
@@ -258,10 +258,10 @@ impl ModelDocuments {
     }
 
     /// Stores the changed models, and returns the changes of limits that follow from them.
-    async fn decide(
+    async fn commit(
         &self,
         edit: Edit,
-        named: NamedKeys,
+        named: SpecifiedKeys,
         version: Option<u64>,
         by: &str,
     ) -> Result<EditPlan, AdminError> {
@@ -269,7 +269,7 @@ impl ModelDocuments {
         let (send_plan, plan) = tokio::sync::oneshot::channel();
         let app = self.documents.kind().app.clone();
         let who = by.to_owned();
-        let next = move |Present { number, body, is_lost }: Present| {
+        let next = move |CurrentDocument { number, body, is_lost }: CurrentDocument| {
             if is_lost {
                 let problem = "None of the reachable nodes has the cluster's model settings. Start the nodes that are \
                     down.";
@@ -280,11 +280,11 @@ impl ModelDocuments {
                 None => Document::default(),
             };
             let before = document.added.clone();
-            let configured = app.pools.configured();
-            let known = Configured { added: before.clone(), ..(*configured).clone() };
+            let configured = app.pools.served_config();
+            let known = ServedConfig { added: before.clone(), ..(*configured).clone() };
             edit(&mut document.added, &known)?;
             let plan = EditPlan::new(&limits, &configured.file, &before, &document.added, &named);
-            let replaced = plan.replaced(&limits, &configured.file, &before);
+            let replaced = plan.models_before(&limits, &configured.file, &before);
             // The receiver is gone only if the request was canceled.
             let _ = send_plan.send(plan);
             if document.added == before && replaced == before {
@@ -292,15 +292,15 @@ impl ModelDocuments {
             }
             check(&configured.file, &before, &document.added)?;
             document.number = number;
-            document.history.note(number, clock::wall_us(), &who, &replaced, &document.added);
+            document.history.record(number, clock::wall_us(), &who, &replaced, &document.added);
             let body = serde_json::to_string(&document).map_err(|_| AdminError::Internal)?;
-            Ok(Some(Next { body, acts: false }))
+            Ok(Some(NextDocument { body, acts: false }))
         };
         self.documents
             .change(
                 version,
                 by,
-                |state| may_have("models that are created with the CLI or the admin API", 3, state),
+                |state| require_release("models that are created with the CLI or the admin API", 3, state),
                 next,
             )
             .await?;
@@ -308,7 +308,7 @@ impl ModelDocuments {
     }
 
     /// Creates the ledger pools that the models need, before the models serve any request.
-    async fn make_pools(&self, served: &Config) {
+    async fn create_pools(&self, served: &Config) {
         let leader = self.documents.leader();
         let stamp = leader.stamp();
         let mut missing = Vec::new();

@@ -2,17 +2,17 @@
 //! files must be changed there or overridden explicitly.
 
 use crate::error::AdminError;
-use crate::limits::model_limits::{LIMITS, NamedKeys, named_keys};
+use crate::limits::model_limits::{LIMITS, SpecifiedKeys, specified_keys};
 use crate::settings::model_documents::Edit;
 use crate::settings::redacted_settings::{missing_error, restore_model};
-use engine::routing::Configured;
+use engine::routing::ServedConfig;
 use gateway_config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 use serde_json::{Map, Value};
 use std::sync::Arc;
 
 /// The model settings that belong to the model's single upstream. They move into a target when the model gets several
 /// targets.
-const OF_UPSTREAM: [&str; 16] = [
+const UPSTREAM_KEYS: [&str; 16] = [
     "auth",
     "region",
     "project",
@@ -48,12 +48,12 @@ pub(crate) struct ModelChange {
 
 impl ModelChange {
     /// Returns the limits that the change specifies.
-    pub(crate) fn named_keys(&self, model: &str) -> NamedKeys {
+    pub(crate) fn specified_keys(&self, model: &str) -> SpecifiedKeys {
         let mut table = self.set.clone();
         if let Some(target) = &self.target {
             table.insert("targets".to_owned(), vec![Value::Object(target.clone())].into());
         }
-        named_keys(model, &table)
+        specified_keys(model, &table)
     }
 }
 
@@ -66,10 +66,10 @@ fn other_units(change: &Map<String, Value>) -> impl Iterator<Item = &'static str
 
 /// Returns the edit that creates or updates a model.
 pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError> {
-    keys_are_fit(&change.set)?;
+    check_api_keys(&change.set)?;
     let targets = change.set.get("targets").and_then(Value::as_array).into_iter().flatten();
     for target in targets.filter_map(Value::as_object).chain(&change.target) {
-        keys_are_fit(target)?;
+        check_api_keys(target)?;
     }
     Ok(Arc::new(move |added, configured| {
         let in_file = configured.file.provider.local.pools.contains_key(&name);
@@ -86,12 +86,12 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
             return Err(conflict("Model", &name, "already exists. Use `gateway model update` to change it"));
         }
         if change.is_new == Some(false) && !is_added && !in_file {
-            return Err(unknown(&name, configured));
+            return Err(unknown_model_error(&name, configured));
         }
         let model = added.models.entry(name.clone()).or_default();
         let stored = model.fields.clone();
         model.over_file = in_file && takes_over;
-        let inherited = configured.file.provider.local.pools.get(&name).map(Pool::shown).unwrap_or_default();
+        let inherited = configured.file.provider.local.pools.get(&name).map(Pool::display_settings).unwrap_or_default();
         for key in other_units(&change.set) {
             match inherited.contains_key(key) {
                 true => _ = model.fields.insert(key.to_owned(), 0.into()),
@@ -105,7 +105,7 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
             }
         }
         if change.target.is_some() || change.without_target.is_some() {
-            let mut targets = targets_of(&name, model, configured);
+            let mut targets = model_targets(&name, model, configured);
             change.target.iter().for_each(|target| merge(&mut targets, target));
             if let Some(gone) = &change.without_target {
                 let before = targets.len();
@@ -133,7 +133,7 @@ pub(crate) fn remove(name: String) -> Edit {
             &name,
             "is defined in a configuration file. To delete it, remove it from the file on every node",
         )),
-        None => Err(unknown(&name, configured)),
+        None => Err(unknown_model_error(&name, configured)),
     })
 }
 
@@ -172,8 +172,8 @@ pub(crate) fn remove_alias(name: String) -> Edit {
 pub(crate) fn replace(all: AddedModels) -> Result<Edit, AdminError> {
     for model in all.models.values() {
         let targets = model.fields.get("targets").and_then(Value::as_array).into_iter().flatten();
-        keys_are_fit(&model.fields)?;
-        targets.filter_map(Value::as_object).try_for_each(keys_are_fit)?;
+        check_api_keys(&model.fields)?;
+        targets.filter_map(Value::as_object).try_for_each(check_api_keys)?;
     }
     Ok(Arc::new(move |added, configured| {
         let before = std::mem::replace(added, all.clone());
@@ -199,9 +199,10 @@ fn restore_urls(
     name: &str,
     model: &mut AddedModel,
     stored: Option<&Map<String, Value>>,
-    configured: &Configured,
+    configured: &ServedConfig,
 ) -> Vec<String> {
-    let in_file = configured.file.provider.local.pools.get(name).filter(|_| model.over_file).map(Pool::shown);
+    let in_file =
+        configured.file.provider.local.pools.get(name).filter(|_| model.over_file).map(Pool::display_settings);
     let earlier: Vec<_> = stored.into_iter().chain(&in_file).collect();
     restore_model(name, &mut model.fields, &earlier)
 }
@@ -217,9 +218,9 @@ fn keep_key(table: &mut Map<String, Value>, before: &Map<String, Value>) {
 
 /// Rejects an API key that refers to a node's file or environment variable, which an admin must not read. An admin may
 /// provide the key itself, or choose a secret from the node's configuration file.
-fn keys_are_fit(table: &Map<String, Value>) -> Result<(), AdminError> {
+fn check_api_keys(table: &Map<String, Value>) -> Result<(), AdminError> {
     let Some(key) = table.get("api_key").and_then(Value::as_str) else { return Ok(()) };
-    if !Secret::is_of_machine(key) {
+    if !Secret::is_local_source(key) {
         return Ok(());
     }
     let problem = "The provider API key must be the key itself, or `secret:NAME` for an entry in the `[secrets]` \
@@ -228,16 +229,16 @@ fn keys_are_fit(table: &Map<String, Value>) -> Result<(), AdminError> {
 }
 
 /// Returns a model's targets. A model without a target list is converted into its own only target.
-fn targets_of(name: &str, model: &mut AddedModel, configured: &Configured) -> Vec<Value> {
+fn model_targets(name: &str, model: &mut AddedModel, configured: &ServedConfig) -> Vec<Value> {
     if let Some(Value::Array(targets)) = model.fields.get("targets") {
         return targets.clone();
     }
     let mut itself = Map::from_iter([("name".to_owned(), Value::from(name))]);
-    let moved = OF_UPSTREAM.iter().filter_map(|key| model.fields.remove_entry(*key));
+    let moved = UPSTREAM_KEYS.iter().filter_map(|key| model.fields.remove_entry(*key));
     itself.extend(moved.collect::<Vec<_>>());
     match configured.file.provider.local.pools.get(name).filter(|_| model.over_file) {
         Some(pool) => {
-            let mut targets = pool.shown_targets(name);
+            let mut targets = pool.display_targets(name);
             if let ([Value::Object(only)], true) = (&mut targets[..], pool.targets.is_empty()) {
                 only.extend(itself);
             }
@@ -268,7 +269,7 @@ fn conflict(kind: &str, name: &str, problem: &str) -> AdminError {
     AdminError::Conflict { field: "name".to_owned(), problem: format!("{kind} \"{name}\" {problem}.") }
 }
 
-fn unknown(name: &str, configured: &Configured) -> AdminError {
+fn unknown_model_error(name: &str, configured: &ServedConfig) -> AdminError {
     let names = configured.served.provider.local.pools.keys().map(String::as_str);
     AdminError::Unknown(crate::error::unknown_model_message(name, gateway_config::nearest(name, names)))
 }
@@ -283,11 +284,11 @@ mod tests {
         value.as_object().unwrap().clone()
     }
 
-    fn configured() -> Configured {
+    fn configured() -> ServedConfig {
         let mut file = Config::default();
         let pool = Pool { base_url: "http://file/v1".into(), api_key: Secret::new("sk-file"), ..Pool::default() };
         file.provider.local.pools.insert("gpt-4".into(), pool);
-        Configured { served: file.clone(), file, ..Configured::default() }
+        ServedConfig { served: file.clone(), file, ..ServedConfig::default() }
     }
 
     fn done(added: &mut AddedModels, edit: &Edit) -> Result<(), String> {
@@ -347,7 +348,7 @@ mod tests {
         // A model from the file keeps its API key on its original target.
         let beside = ModelChange { over_file: true, ..target(json!({ "name": "east", "base_url": "http://east/v1" })) };
         done(&mut added, &set("gpt-4".into(), beside).unwrap()).unwrap();
-        let (served, problems) = configured().file.with(&added);
+        let (served, problems) = configured().file.with_added(&added);
         let keys = served.provider.local.pools["gpt-4"].targets.iter().map(|one| one.api_key.reveal().unwrap());
         assert_eq!((keys.collect::<Vec<_>>(), problems), (vec!["sk-file".to_owned(), String::new()], Vec::new()));
     }

@@ -47,13 +47,13 @@ impl History {
     }
 
     /// Records the differences between `before` and `after` as a change.
-    pub(crate) fn note(&mut self, number: u64, at_us: u64, by: &str, before: &AddedModels, after: &AddedModels) {
+    pub(crate) fn record(&mut self, number: u64, at_us: u64, by: &str, before: &AddedModels, after: &AddedModels) {
         let change = Change {
             number,
             at_us,
             by: by.to_owned(),
-            before: without_same(before, after),
-            after: without_same(after, before),
+            before: changed_entries(before, after),
+            after: changed_entries(after, before),
         };
         self.0.push(change);
         let mut bytes = 0;
@@ -69,7 +69,7 @@ impl History {
 
 /// Reconstructs the models at `version` by undoing later changes. Returns `None` if the history does not go back that
 /// far.
-pub(crate) fn at(history: &[Change], now: &AddedModels, version: u64) -> Option<AddedModels> {
+pub(crate) fn models_at_version(history: &[Change], now: &AddedModels, version: u64) -> Option<AddedModels> {
     let since: Vec<&Change> = history.iter().filter(|change| change.number > version).collect();
     let is_whole = since.first().is_none_or(|first| first.number == version + 1);
     let mut added = now.clone();
@@ -77,7 +77,7 @@ pub(crate) fn at(history: &[Change], now: &AddedModels, version: u64) -> Option<
     is_whole.then_some(added)
 }
 
-fn without_same(all: &AddedModels, other: &AddedModels) -> AddedModels {
+fn changed_entries(all: &AddedModels, other: &AddedModels) -> AddedModels {
     let mut all = all.clone();
     all.models.retain(|name, model| other.models.get(name) != Some(model));
     all.aliases.retain(|name, alias| other.aliases.get(name) != Some(alias));
@@ -103,12 +103,12 @@ mod tests {
             [with(&[]), with(&[("a", 1)]), with(&[("a", 2), ("b", 1)]), with(&[("b", 1)]), with(&[("a", 1)])];
         let mut history = History::default();
         for (number, pair) in (1..).zip(versions.windows(2)) {
-            history.note(number, number, "ann", &pair[0], &pair[1]);
+            history.record(number, number, "ann", &pair[0], &pair[1]);
         }
         for (version, expected) in (0..).zip(&versions) {
-            assert_eq!(at(history.all(), &versions[4], version).as_ref(), Some(expected), "{version}");
+            assert_eq!(models_at_version(history.all(), &versions[4], version).as_ref(), Some(expected), "{version}");
         }
-        assert_eq!(at(&history.all()[2..], &versions[4], 1), None, "what came before is forgotten");
+        assert_eq!(models_at_version(&history.all()[2..], &versions[4], 1), None, "what came before is forgotten");
     }
 
     #[test]
@@ -117,7 +117,7 @@ mod tests {
         let mut last = with(&[]);
         for number in 1..=150 {
             let next = with(&[("a", number)]);
-            history.note(number, number, "ann", &last, &next);
+            history.record(number, number, "ann", &last, &next);
             last = next;
         }
         assert_eq!((history.all().len(), history.all()[0].number), (CHANGES_MAX, 51));

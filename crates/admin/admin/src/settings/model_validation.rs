@@ -1,7 +1,7 @@
 //! Validates a change to the models, and describes its problems to the admin who made it.
 
 use crate::error::AdminError;
-use crate::format::{capitalized, terminated};
+use crate::format::{capitalize, ensure_period};
 use gateway_config::{AddedModels, Config, Problem};
 
 /// The first words of problems that continue a sentence whose subject is the setting.
@@ -10,10 +10,10 @@ const VERBS: [&str; 8] = ["must ", "is ", "can ", "cannot ", "requires ", "conta
 /// Rejects a change that a node would reject in its configuration file. Problems that existed before the change are ignored.
 pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) -> Result<(), AdminError> {
     let problems = |added: &AddedModels| {
-        let (served, mut problems) = file.with(added);
+        let (served, mut problems) = file.with_added(added);
         problems.extend(served.validate());
         // A file may be halfway through an edit, so an alias without a model is only a warning there.
-        problems.extend(served.advice().into_iter().filter(|advice| advice.key.starts_with("aliases.")));
+        problems.extend(served.warnings().into_iter().filter(|advice| advice.key.starts_with("aliases.")));
         problems
     };
     let known = problems(before);
@@ -46,11 +46,11 @@ fn describe(Problem { key, message }: &Problem, in_use: Option<&str>) -> String 
     }
     let cause = match (setting, VERBS.iter().any(|verb| message.starts_with(verb))) {
         ("", true) => format!("It {message}"),
-        ("", false) => capitalized(message),
+        ("", false) => capitalize(message),
         (_, true) => format!("`{setting}` {message}"),
         (_, false) => format!("Check `{setting}`: {message}"),
     };
-    terminated(&format!("This change would make {kind} \"{name}\" invalid, so it was not saved. {cause}"))
+    ensure_period(&format!("This change would make {kind} \"{name}\" invalid, so it was not saved. {cause}"))
 }
 
 #[cfg(test)]

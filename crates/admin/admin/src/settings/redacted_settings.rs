@@ -43,14 +43,14 @@ pub(crate) fn restore_model(model: &str, fields: &mut Table, stored: &[&Table]) 
     let targets = fields.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten();
     for target in targets.filter_map(Value::as_object_mut) {
         let name = target.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let same: Vec<&Table> = stored.iter().filter_map(|stored| target_named(model, stored, &name)).collect();
+        let same: Vec<&Table> = stored.iter().filter_map(|stored| find_target(model, stored, &name)).collect();
         restore_table(&format!("target \"{name}\" of model \"{model}\""), target, &same, &mut missing);
     }
     missing
 }
 
 /// Finds a target in a model's table. A model without `targets` is its own only target.
-fn target_named<'a>(model: &str, table: &'a Table, name: &str) -> Option<&'a Table> {
+fn find_target<'a>(model: &str, table: &'a Table, name: &str) -> Option<&'a Table> {
     match table.get("targets").and_then(Value::as_array) {
         Some(targets) => targets.iter().find(|target| target["name"] == name)?.as_object(),
         None => (model == name).then_some(table),

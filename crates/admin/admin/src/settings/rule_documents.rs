@@ -1,10 +1,10 @@
 //! Guardrail rules, replicated to all nodes as a document that the ledger refers to. A node that lacks the latest
 //! document rejects the requests that the rules may cover.
 
-use crate::error::{AdminError, may_have};
-use crate::settings::documents::{Documents, Kind, Named, Next, NodeStanding, Present};
+use crate::error::{AdminError, require_release};
+use crate::settings::documents::{CurrentDocument, DocumentRef, Documents, Kind, NextDocument, NodeSyncStatus};
 use engine::App;
-use engine::screening::Document;
+use engine::screening::RulesDocument;
 use firewall::rules::{BadRule, RuleSet};
 use ledger::entry::Op;
 use ledger::model::FirewallRules;
@@ -16,11 +16,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// A function that computes the new rules.
-pub(crate) type Edit = Box<dyn FnOnce(&KnownRules) -> Result<RuleSet, AdminError> + Send>;
+pub(crate) type Edit = Box<dyn FnOnce(&BaseRules) -> Result<RuleSet, AdminError> + Send>;
 
 /// The rules from which a change starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KnownRules {
+pub(crate) struct BaseRules {
     /// The current rules, or `None` if no reachable node has them.
     pub rules: Option<RuleSet>,
     /// The rules before the last change, if they were kept.
@@ -28,7 +28,7 @@ pub(crate) struct KnownRules {
 }
 
 /// The maximum document size at which the previous rules are still kept.
-const WITH_BEFORE_BYTES_MAX: usize = 4 << 20;
+const UNDO_BYTES_MAX: usize = 4 << 20;
 
 /// A change to the guardrail rules.
 pub(crate) struct RuleChange {
@@ -76,39 +76,39 @@ impl Kind for Rules {
     const FILE: &'static str = "firewall.json";
     const JOB: &'static str = "guardrail-sync";
     const PREFIX: &'static str = "firewall/";
-    const WHAT: &'static str = "guardrail settings";
-    const WITHOUT: &'static str = "it rejects requests that guardrails may apply to";
-    const SHOWN_BY: &'static str = "gateway guardrail list";
+    const DESCRIPTION: &'static str = "guardrail settings";
+    const FALLBACK_NOTE: &'static str = "it rejects requests that guardrails may apply to";
+    const SHOW_COMMAND: &'static str = "gateway guardrail list";
 
-    fn named(state: &State) -> Named {
+    fn current_ref(state: &State) -> DocumentRef {
         let FirewallRules { number, hash, acts } = state.firewall();
-        Named { number, hash, acts }
+        DocumentRef { number, hash, acts }
     }
 
-    fn number(versions: &Versions) -> u64 {
+    fn version(versions: &Versions) -> u64 {
         versions.firewall
     }
 
-    fn op(Named { number, hash, acts }: Named, by: &str) -> Op {
+    fn op(DocumentRef { number, hash, acts }: DocumentRef, by: &str) -> Op {
         Op::SetFirewall { rules: FirewallRules { number, hash, acts }, by: by.into() }
     }
 
-    fn is_known(body: &str) -> bool {
+    fn is_supported(body: &str) -> bool {
         read(body).is_some_and(|document| document.rules.check().is_ok())
     }
 
-    fn in_force(&self) -> Option<u64> {
-        self.0.firewall.now().document.as_ref().map(|document| document.number)
+    fn active_version(&self) -> Option<u64> {
+        self.0.firewall.active_rules().document.as_ref().map(|document| document.number)
     }
 
-    fn put(&self, body: &str) -> bool {
+    fn apply(&self, body: &str) -> bool {
         let Some(document) = read(body) else {
             tracing::error!(
                 "the cluster's guardrail settings use features that this version does not support; upgrade this node"
             );
             return false;
         };
-        let put = self.0.firewall.put(document);
+        let put = self.0.firewall.activate(document);
         if let Err(BadRule { rule, problem }) = &put {
             tracing::error!(rule, problem, "failed to apply the guardrail settings on this node");
         }
@@ -116,12 +116,12 @@ impl Kind for Rules {
     }
 
     fn set_behind(&self, is_behind: bool) {
-        self.0.firewall.set_behind(is_behind);
+        self.0.firewall.set_stale(is_behind);
     }
 }
 
 /// Parses a document. Returns `None` if another build wrote content that this build does not support.
-fn read(body: &str) -> Option<Document> {
+fn read(body: &str) -> Option<RulesDocument> {
     serde_json::from_str(body).ok()
 }
 
@@ -142,9 +142,9 @@ impl RuleDocuments {
 
     /// Returns the rules, and whether each node has applied them.
     pub(crate) async fn state(&self) -> FirewallState {
-        let (named, nodes) = self.0.standing().await;
-        let rules = self.0.kind().0.firewall.now().document.as_ref().map(|document| document.rules.clone());
-        let node = |NodeStanding { id, has_it, why, .. }| FirewallNode { id, has_rules: has_it, why };
+        let (named, nodes) = self.0.sync_status().await;
+        let rules = self.0.kind().0.firewall.active_rules().document.as_ref().map(|document| document.rules.clone());
+        let node = |NodeSyncStatus { id, has_it, why, .. }| FirewallNode { id, has_rules: has_it, why };
         FirewallState {
             version: named.number,
             rules: rules.unwrap_or_default(),
@@ -155,36 +155,36 @@ impl RuleDocuments {
     /// Changes the rules on all nodes.
     pub(crate) async fn change(&self, change: RuleChange) -> Result<FirewallState, AdminError> {
         let RuleChange { edit, version, by } = change;
-        let edit = |Present { number, body, is_lost }: Present| {
+        let edit = |CurrentDocument { number, body, is_lost }: CurrentDocument| {
             let before = match body {
                 Some(body) => Some(read(&body).ok_or(AdminError::Internal)?),
                 None => None,
             };
             let known = match &before {
-                Some(document) => KnownRules { rules: Some(document.rules.clone()), before: document.before.clone() },
-                None => KnownRules { rules: (!is_lost).then(RuleSet::default), before: None },
+                Some(document) => BaseRules { rules: Some(document.rules.clone()), before: document.before.clone() },
+                None => BaseRules { rules: (!is_lost).then(RuleSet::default), before: None },
             };
             let rules = edit(&known)?;
             if known.rules.as_ref() == Some(&rules) {
                 return Ok(None);
             }
             rules.check().map_err(AdminError::from)?;
-            let acts = rules.rules.values().any(|rule| rule.strictest().acts());
+            let acts = rules.rules.values().any(|rule| rule.strictest_mode().is_enforcing());
             let secret = before.map_or_else(new_secret, |document| Ok(document.secret))?;
-            let mut next = Document { number, secret, rules, before: known.rules };
-            let mut body = written(&next);
-            if body.len() > WITH_BEFORE_BYTES_MAX {
+            let mut next = RulesDocument { number, secret, rules, before: known.rules };
+            let mut body = encode(&next);
+            if body.len() > UNDO_BYTES_MAX {
                 next.before = None;
-                body = written(&next);
+                body = encode(&next);
             }
-            Ok(Some(Next { body, acts }))
+            Ok(Some(NextDocument { body, acts }))
         };
-        self.0.change(version, &by, |state| may_have("guardrails", 2, state), edit).await?;
+        self.0.change(version, &by, |state| require_release("guardrails", 2, state), edit).await?;
         Ok(self.state().await)
     }
 }
 
-fn written(document: &Document) -> String {
+fn encode(document: &RulesDocument) -> String {
     serde_json::to_string(document).expect("a document is plain data")
 }
 
@@ -203,6 +203,6 @@ pub(crate) mod tests {
 
     /// Returns a serialized document in the form that nodes store.
     pub(crate) fn document(number: u64) -> String {
-        written(&Document { number, secret: [1; 32], rules: RuleSet::default(), before: None })
+        encode(&RulesDocument { number, secret: [1; 32], rules: RuleSet::default(), before: None })
     }
 }

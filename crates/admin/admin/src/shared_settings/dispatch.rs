@@ -2,10 +2,10 @@
 
 use super::SharedSettings;
 use crate::cluster::{activity, cache_sync, config_drift, database_check};
-use crate::doctor::monitor::found_here;
+use crate::doctor::monitor::local_findings;
 use crate::doctor::{cluster_findings, rejections};
 use crate::peers::PeerCall;
-use crate::settings::documents::is_of;
+use crate::settings::documents::is_for_kind;
 use crate::settings::model_documents::Models;
 use crate::settings::rule_documents::Rules;
 use futures_util::future::BoxFuture;
@@ -35,15 +35,15 @@ impl MessageKind {
         let name = message.request_name().unwrap_or_default();
         if let Some(call) = PeerCall::parse(name) {
             Self::Call(call)
-        } else if name.starts_with(engine::batch_line::ASKED) {
+        } else if name.starts_with(engine::batch_line::PEER_REQUEST_PREFIX) {
             Self::BatchFile
         } else if name == "marketplace/agreement" {
             Self::MarketplaceAgreement
         } else if message.given.first().is_some_and(|given| given.name == "marketplace/room") {
             Self::MarketplacePreemption
-        } else if is_of::<Rules>(message) {
+        } else if is_for_kind::<Rules>(message) {
             Self::Rules
-        } else if is_of::<Models>(message) {
+        } else if is_for_kind::<Models>(message) {
             Self::Models
         } else {
             // These messages have no marker: a node without keys sends an empty message to request all keys.
@@ -53,24 +53,26 @@ impl MessageKind {
 }
 
 impl raft::Settings for SharedSettings {
-    fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             match MessageKind::classify(&message) {
                 MessageKind::Call(call) => Ok(self.respond(&call).await),
                 MessageKind::BatchFile => {
                     let files = self.app.batch_peer.get().ok_or("this node is starting")?;
-                    files.take_up(message).await
+                    files.merge(message).await
                 }
                 MessageKind::MarketplaceAgreement => {
-                    if let Some(reload) = self.marketplace.asked_to_look(&message) {
+                    if let Some(reload) = self.marketplace.handle_reload_request(&message) {
                         reload.await;
                     }
                     Ok(SettingsMessage::default())
                 }
-                MessageKind::MarketplacePreemption => Ok(self.marketplace.asked_for_room(&message).unwrap_or_default()),
-                MessageKind::Rules => self.rules.documents().take_up(message).await,
-                MessageKind::Models => self.models.documents().take_up(message).await,
-                MessageKind::TargetKeys => self.target_keys.take_up(message).await,
+                MessageKind::MarketplacePreemption => {
+                    Ok(self.marketplace.handle_preempt_request(&message).unwrap_or_default())
+                }
+                MessageKind::Rules => self.rules.documents().handle_message(message).await,
+                MessageKind::Models => self.models.documents().handle_message(message).await,
+                MessageKind::TargetKeys => self.target_keys.merge(message).await,
             }
         })
     }
@@ -80,18 +82,18 @@ impl SharedSettings {
     async fn respond(&self, call: &PeerCall) -> SettingsMessage {
         let app = &self.app;
         match call {
-            PeerCall::Activity => call.response(&activity::here(app).await),
-            PeerCall::CacheSizes => call.response(&cache_sync::held_here(app)),
-            PeerCall::ConfigChecksum => call.response(&config_drift::sum(&config_drift::local_entries(app))),
+            PeerCall::Activity => call.response(&activity::collect_local(app).await),
+            PeerCall::CacheSizes => call.response(&cache_sync::local_sizes(app)),
+            PeerCall::ConfigChecksum => call.response(&config_drift::checksum(&config_drift::local_entries(app))),
             PeerCall::ConfigModels => call.response(&config_drift::local_entries(app)),
-            PeerCall::Database => call.response(&database_check::own(app).await),
-            PeerCall::Findings => call.response(&found_here(app).await),
+            PeerCall::Database => call.response(&database_check::local_database(app).await),
+            PeerCall::Findings => call.response(&local_findings(app).await),
             PeerCall::GuardrailExamples => call.response(&app.firewall.examples.all()),
             PeerCall::LeasedCapacity => call.response(&self.cluster_use.local_rows()),
-            PeerCall::ReachableNodes => call.response(&cluster_findings::reached(&self.leader).await),
+            PeerCall::ReachableNodes => call.response(&cluster_findings::reachable_nodes(&self.leader).await),
             PeerCall::InvalidateCache { id } => call.response(&cache_sync::invalidate(app, *id).await),
             PeerCall::Rejections { filter_json } => match serde_json::from_str(filter_json) {
-                Ok(filter) => call.response(&rejections::here(app, &filter).await),
+                Ok(filter) => call.response(&rejections::collect_local(app, &filter).await),
                 Err(_) => SettingsMessage::default(),
             },
         }

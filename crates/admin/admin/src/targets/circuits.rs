@@ -5,7 +5,7 @@ use engine::{App, Circuits};
 use ledger::entry::Op;
 use ledger::state::{Circuit, Phase};
 use ledger::time::Stamp;
-use raft::Unproposed;
+use raft::ProposeError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,16 +34,16 @@ pub struct CircuitView {
 
 /// Returns the circuit breaker status of every target.
 pub(crate) fn all(app: &App) -> Vec<CircuitView> {
-    target_names(app).iter().map(|target| of(&app.routing_policy.circuits, target)).collect()
+    target_names(app).iter().map(|target| for_target(&app.routing_policy.circuits, target)).collect()
 }
 
 /// Opens or closes a target's circuit breaker. Once opened this way, it stays open until it is closed manually.
-pub(crate) async fn set_of(app: &App, target: &str, open: bool, by: &str) -> Result<CircuitView, AdminError> {
+pub(crate) async fn set_for_target(app: &App, target: &str, open: bool, by: &str) -> Result<CircuitView, AdminError> {
     if !target_names(app).contains(target) {
         return Err(AdminError::not_found("target", target));
     }
     set(&app.routing_policy.circuits, target, open, by).await?;
-    Ok(of(&app.routing_policy.circuits, target))
+    Ok(for_target(&app.routing_policy.circuits, target))
 }
 
 fn target_names(app: &App) -> BTreeSet<Arc<str>> {
@@ -51,7 +51,7 @@ fn target_names(app: &App) -> BTreeSet<Arc<str>> {
 }
 
 /// Returns the status of a target's circuit breaker in this node's copy of the ledger.
-pub(crate) fn of(circuits: &Circuits, target: &str) -> CircuitView {
+pub(crate) fn for_target(circuits: &Circuits, target: &str) -> CircuitView {
     let Some(leader) = circuits.leader() else { return view(target, None, Stamp(0)) };
     let now = leader.stamp();
     leader.with_state(|state| view(target, state.circuit(target), now))
@@ -63,8 +63,8 @@ pub(crate) async fn set(circuits: &Circuits, target: &str, open: bool, by: &str)
     let op = Op::SetCircuit { target: target.into(), open, by: by.into() };
     match leader.propose(vec![op]).await {
         Ok(_) => Ok(()),
-        Err(Unproposed::NotLeader { .. } | Unproposed::Stopped(_)) => Err(unavailable()),
-        Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+        Err(ProposeError::NotLeader { .. } | ProposeError::Stopped(_)) => Err(unavailable()),
+        Err(ProposeError::Indeterminate) => Err(AdminError::Indeterminate(
             "Check the circuit breaker with `gateway model circuit list` before you try again.".to_owned(),
         )),
     }

@@ -6,13 +6,13 @@
 
 use crate::error::AdminError;
 use crate::targets::circuits;
-use crate::targets::key_setter::{HttpTarget, KeySetter, known, setting, sites_of};
+use crate::targets::key_setter::{HttpTarget, KeySetter, inventory, pool_targets, setting};
 use crate::targets::key_store::{Entry, Store, TargetName};
-use crate::targets::key_view::{TargetKeyChange, TargetKeyView, TargetKeysChanged, view};
+use crate::targets::key_view::{TargetKeyChange, TargetKeyOutcome, TargetKeyView, view};
 use engine::App;
 use engine::marketplace::Account;
 use engine::routing::Pool;
-use engine::upstream::KeyTrial;
+use engine::upstream::KeyCheckResult;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use raft::group::Participant;
@@ -25,18 +25,18 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The interval at which a node compares its keys with the other nodes' keys.
-const COMPARE_EVERY: Duration = Duration::from_secs(5);
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum time that startup waits for the provider API keys that other nodes have. A new connection and the exchange take four round
 /// trips, 600 ms at the largest supported distance. A slower exchange continues in the background.
-const START_WITHIN: Duration = Duration::from_secs(1);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum time that closing a circuit breaker can take, after which a probe closes it. This is one decision by the leader, under 400 ms
 /// at the largest supported distance (150 ms).
-const CLOSE_WITHIN: Duration = Duration::from_secs(2);
+const CIRCUIT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the key file in the data directory.
 pub(crate) const FILE: &str = "target-keys.json";
@@ -56,28 +56,28 @@ impl TargetKeys {
     pub(crate) async fn open(app: Arc<App>, group: Participant, data_dir: &Path) -> Self {
         let store = Store::open(data_dir.join(FILE));
         let keys = Self(Arc::new(KeySetter { app, group, store: Mutex::new(store) }));
-        keys.with_store(|shared, store| shared.begin(store, shared.sites().collect())).await;
+        keys.with_store(|shared, store| shared.init_targets(store, shared.targets().collect())).await;
         keys
     }
 
     /// Applies the current API keys to targets before they start serving. Blocks on disk I/O.
     pub(crate) fn prepare(&self, pools: &[Arc<Pool>]) {
         let mut store = self.0.store.lock();
-        self.0.begin(&mut store, sites_of(pools));
+        self.0.init_targets(&mut store, pool_targets(pools));
     }
 
     /// Starts the job that synchronizes the keys with the other nodes until this node shuts down.
-    pub(crate) async fn keep_up(&self) {
+    pub(crate) async fn start_sync(&self) {
         let (compared, first) = oneshot::channel();
         // An unreachable node has its own finding.
         let job = jobs::Job::new("provider-key-sync").reported_elsewhere();
         let schedule =
-            jobs::Schedule::every(COMPARE_EVERY).first_after(Duration::ZERO).retry(COMPARE_EVERY, COMPARE_EVERY);
+            jobs::Schedule::every(SYNC_INTERVAL).first_after(Duration::ZERO).retry(SYNC_INTERVAL, SYNC_INTERVAL);
         self.0.app.jobs().schedule(job, schedule, (self.clone(), Some(compared)), |(keys, compared)| {
             Box::pin(keys.compare(compared))
         });
         // Wait for the first comparison, because a key that was replaced while this node was down may be invalid.
-        let _ = tokio::time::timeout(START_WITHIN, first).await;
+        let _ = tokio::time::timeout(STARTUP_TIMEOUT, first).await;
     }
 
     /// Runs `work` on the store in a blocking thread, so that disk I/O does not stall other tasks.
@@ -92,8 +92,8 @@ impl TargetKeys {
 
     /// Removes expired keys, and compares this node's keys with the other nodes' keys.
     async fn compare(&self, compared: &mut Option<oneshot::Sender<()>>) -> jobs::Outcome {
-        self.with_store(KeySetter::forget).await;
-        let responses = self.ask_others(Vec::new()).await;
+        self.with_store(KeySetter::remove_expired).await;
+        let responses = self.exchange_with_peers(Vec::new()).await;
         if let Some(compared) = compared.take() {
             // Startup may have stopped waiting.
             let _ = compared.send(());
@@ -103,7 +103,7 @@ impl TargetKeys {
 
     /// Sends settings to all other members and applies the settings that they return. Returns the versions that each
     /// member then has.
-    async fn ask_others(&self, given: Vec<Setting>) -> Vec<(u64, Result<Vec<KnownSetting>, String>)> {
+    async fn exchange_with_peers(&self, given: Vec<Setting>) -> Vec<(u64, Result<Vec<KnownSetting>, String>)> {
         let group = &self.0.group;
         let own = group.identity().node_id;
         let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
@@ -111,16 +111,16 @@ impl TargetKeys {
         if others.is_empty() {
             return Vec::new();
         }
-        let known = self.with_store(|_, store| known(store)).await.unwrap_or_default();
+        let known = self.with_store(|_, store| inventory(store)).await.unwrap_or_default();
         let asked = others.into_iter().map(|id| {
             let message = SettingsMessage { given: given.clone(), known: known.clone() };
             async move {
-                let SettingsMessage { given, known } = match group.exchange(id, message, ANSWER_WITHIN).await {
+                let SettingsMessage { given, known } = match group.exchange(id, message, PEER_TIMEOUT).await {
                     Ok(answer) => answer,
                     Err(why) => return (id, Err(why)),
                 };
                 if !given.is_empty() {
-                    let taken = self.with_store(move |shared, store| shared.take(store, given)).await;
+                    let taken = self.with_store(move |shared, store| shared.merge_received(store, given)).await;
                     if let Some(Err(cause)) = taken {
                         tracing::error!(%cause, "failed to write provider API keys to disk; this node continues to \
                             use the previous keys");
@@ -134,7 +134,7 @@ impl TargetKeys {
 
     /// Lists the keys that were set by a command, with the nodes that have them.
     pub(crate) async fn list(&self) -> Vec<TargetKeyView> {
-        let message = self.ask_others(Vec::new()).await;
+        let message = self.exchange_with_peers(Vec::new()).await;
         self.views(message).await.into_values().collect()
     }
 
@@ -143,36 +143,36 @@ impl TargetKeys {
         &self,
         change: TargetKeyChange,
         before_test: impl Future<Output = ()>,
-    ) -> Result<TargetKeysChanged, AdminError> {
+    ) -> Result<TargetKeyOutcome, AdminError> {
         let TargetKeyChange { target, key, only, untested, by } = change;
-        let sites = self.0.sites_of(&target, only)?;
+        let sites = self.0.matching_targets(&target, only)?;
         let (base, credentials) = sites.first().and_then(HttpTarget::http).ok_or(AdminError::Internal)?;
         let credential = match &key {
-            Some(key) => credentials.form.with(key).map_err(|problem| AdminError::invalid("key", problem))?,
+            Some(key) => credentials.form.credential(key).map_err(|problem| AdminError::invalid("key", problem))?,
             None => credentials.configured.clone(),
         };
         let tried = match untested {
-            true => KeyTrial::Unknown("the test was skipped on request"),
+            true => KeyCheckResult::Unknown("the test was skipped on request"),
             false => {
                 before_test.await;
-                self.0.app.client.try_key(sites[0].target.dialect, base, credential.as_ref()).await
+                self.0.app.client.check_key(sites[0].target.dialect, base, credential.as_ref()).await
             }
         };
         let untested_because = match tried {
-            KeyTrial::Good => None,
-            KeyTrial::Unknown(why) => Some(why.to_owned()),
-            KeyTrial::Refused(status) => {
+            KeyCheckResult::Good => None,
+            KeyCheckResult::Unknown(why) => Some(why.to_owned()),
+            KeyCheckResult::Refused(status) => {
                 let problem = format!(
                     "The provider rejected the API key for target \"{target}\" with status {status}. No changes were \
                      saved."
                 );
                 return Err(AdminError::invalid("key", problem));
             }
-            KeyTrial::Unanswered(why) => {
+            KeyCheckResult::Unanswered(why) => {
                 let problem = format!(
                     "The API key for target \"{target}\" could not be tested: {} No changes were saved. To skip the \
                      test, use `--untested`.",
-                    crate::format::terminated(&why)
+                    crate::format::ensure_period(&why)
                 );
                 return Err(AdminError::invalid("key", problem));
             }
@@ -186,24 +186,24 @@ impl TargetKeys {
             AdminError::Internal
         })?;
         tracing::info!(target_key = %target, targets = sites.len(), %by, "replaced the provider API key of a target");
-        let message = self.ask_others(given).await;
+        let message = self.exchange_with_peers(given).await;
         if untested_because.is_none() {
             self.close_circuits(&sites, &by).await;
         }
         let mut target_keys = self.views(message).await;
         target_keys.retain(|of, _| changed.contains(of));
         let target_keys = target_keys.into_values().collect();
-        Ok(TargetKeysChanged { tested: untested_because.is_none(), untested_because, target_keys })
+        Ok(TargetKeyOutcome { tested: untested_because.is_none(), untested_because, target_keys })
     }
 
     /// Stores the marketplace account on all nodes.
-    pub(crate) async fn keep_account(&self, account: Account, by: String) -> Result<(), AdminError> {
+    pub(crate) async fn store_account(&self, account: Account, by: String) -> Result<(), AdminError> {
         let given = self.with_store(move |shared, store| shared.write_account(store, &account, &by)).await;
         let given = given.ok_or(AdminError::Internal)?.map_err(|cause| {
             tracing::error!(%cause, "failed to write the marketplace account to disk");
             AdminError::Internal
         })?;
-        self.ask_others(given).await;
+        self.exchange_with_peers(given).await;
         Ok(())
     }
 
@@ -211,11 +211,11 @@ impl TargetKeys {
     async fn close_circuits(&self, sites: &[HttpTarget], by: &str) {
         let known = &self.0.app.routing_policy.circuits;
         for name in sites.iter().map(|site| &site.target.name).collect::<std::collections::BTreeSet<_>>() {
-            let circuit = circuits::of(known, name);
+            let circuit = circuits::for_target(known, name);
             if circuit.state == "closed" || circuit.by_hand {
                 continue;
             }
-            match tokio::time::timeout(CLOSE_WITHIN, circuits::set(known, name, false, by)).await {
+            match tokio::time::timeout(CIRCUIT_CLOSE_TIMEOUT, circuits::set(known, name, false, by)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) | Err(_) => {
                     tracing::warn!(circuit = %name, "failed to close the circuit breaker; it stays open until a test \
@@ -231,7 +231,7 @@ impl TargetKeys {
         others: Vec<(u64, Result<Vec<KnownSetting>, String>)>,
     ) -> BTreeMap<TargetName, TargetKeyView> {
         let own = self.0.group.identity().node_id;
-        let entries = self.with_store(|_, store| (store.entries().clone(), known(store))).await;
+        let entries = self.with_store(|_, store| (store.entries().clone(), inventory(store))).await;
         let (entries, ours) = entries.unwrap_or_default();
         let all: Vec<_> = std::iter::once((own, Ok(ours))).chain(others).collect();
         let is_of_target = |of: &TargetName, entry: &Entry| {
@@ -243,18 +243,18 @@ impl TargetKeys {
 }
 
 impl raft::Settings for TargetKeys {
-    fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             let answer = self.with_store(move |shared, store| {
                 if !message.given.is_empty() {
-                    shared.take(store, message.given)?;
+                    shared.merge_received(store, message.given)?;
                 }
                 let theirs: BTreeMap<String, Version> =
                     message.known.into_iter().map(|known| (known.name, known.version)).collect();
                 let settings = store.entries().iter().map(|(of, entry)| setting(of, entry));
                 let is_newer =
                     |setting: &Setting| theirs.get(&setting.name).is_none_or(|version| *version < setting.version);
-                Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: known(store) })
+                Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: inventory(store) })
             });
             answer.await.unwrap_or_else(|| Err("the node failed to read its stored provider API keys".to_owned()))
         })

@@ -5,8 +5,8 @@ use crate::targets::key_store::{Change, Entry, KeyFingerprint, PreviousKey, Stor
 use base::clock;
 use engine::App;
 use engine::marketplace::Account;
-use engine::routing::credential::{self, Credentials, InForce};
-use engine::routing::{Place, Pool, Target};
+use engine::routing::credential::{self, ActiveKeys, Credentials};
+use engine::routing::{Pool, Target, TargetLocation};
 use parking_lot::Mutex;
 use raft::group::Participant;
 use raft::{KnownSetting, Setting, Version};
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The time for which the previous API key remains available as a fallback.
-const BEFORE_US: u64 = 3_600_000_000;
+const PREVIOUS_KEY_TTL_US: u64 = 3_600_000_000;
 
 /// The shared state for setting provider API keys.
 pub(crate) struct KeySetter {
@@ -35,8 +35,8 @@ pub(crate) struct HttpTarget {
 impl HttpTarget {
     pub(crate) fn http(&self) -> Option<(&Url, &Credentials)> {
         match &self.target.place {
-            Place::Http { base, credentials } => Some((base, credentials.as_ref())),
-            Place::Loopback | Place::Marketplace => None,
+            TargetLocation::Http { base, credentials } => Some((base, credentials.as_ref())),
+            TargetLocation::Loopback | TargetLocation::Marketplace => None,
         }
     }
 
@@ -45,23 +45,23 @@ impl HttpTarget {
         let (Some((base, own)), Some((others_base, others))) = (self.http(), other.http()) else { return false };
         self.target.dialect == other.target.dialect
             && base.origin() == others_base.origin()
-            && own.in_force().credential == others.in_force().credential
+            && own.active().credential == others.active().credential
             && own.configured == others.configured
     }
 }
 
 impl KeySetter {
-    pub(crate) fn sites(&self) -> std::vec::IntoIter<HttpTarget> {
-        sites_of(&self.app.pools.all()).into_iter()
+    pub(crate) fn targets(&self) -> std::vec::IntoIter<HttpTarget> {
+        pool_targets(&self.app.pools.all()).into_iter()
     }
 
     /// Returns the targets that match `name`. Unless `only` is set, also returns all other targets that use the same
     /// API key.
-    pub(crate) fn sites_of(&self, name: &str, only: bool) -> Result<Vec<HttpTarget>, AdminError> {
+    pub(crate) fn matching_targets(&self, name: &str, only: bool) -> Result<Vec<HttpTarget>, AdminError> {
         let in_full = |site: &HttpTarget| format!("{}@{}", site.of.pool, site.of.target);
-        let mut named: Vec<HttpTarget> = self.sites().filter(|site| in_full(site) == name).collect();
+        let mut named: Vec<HttpTarget> = self.targets().filter(|site| in_full(site) == name).collect();
         if named.is_empty() {
-            named = self.sites().filter(|site| site.of.target == name).collect();
+            named = self.targets().filter(|site| site.of.target == name).collect();
         }
         named.sort_by(|one, other| one.of.cmp(&other.of));
         let first = named.first().cloned().ok_or_else(|| AdminError::not_found("target", name))?;
@@ -80,21 +80,22 @@ impl KeySetter {
             );
             return Err(AdminError::invalid("target", problem));
         }
-        if !only && credentials.in_force().credential.is_some() {
-            named = self.sites().filter(|site| site.shares_key_with(&first)).collect();
+        if !only && credentials.active().credential.is_some() {
+            named = self.targets().filter(|site| site.shares_key_with(&first)).collect();
         }
         Ok(named)
     }
 
     /// Applies the stored API keys to targets that are about to serve. If the key in the configuration has changed
     /// since a key was stored, the configuration takes precedence.
-    pub(crate) fn begin(&self, store: &mut Store, sites: Vec<HttpTarget>) {
+    pub(crate) fn init_targets(&self, store: &mut Store, sites: Vec<HttpTarget>) {
         let mut overruled = Vec::new();
         for HttpTarget { of, target } in sites.clone() {
-            let (Some(entry), Place::Http { credentials, .. }) = (store.entries().get(&of), &target.place) else {
+            let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.place)
+            else {
                 continue;
             };
-            let is_other = |mark: &KeyFingerprint| !mark.is_of(credentials.configured.as_ref());
+            let is_other = |mark: &KeyFingerprint| !mark.matches(credentials.configured.as_ref());
             if entry.change.key.is_some() && !entry.is_overruled && entry.replaced.as_ref().is_some_and(is_other) {
                 tracing::info!(pool = %of.pool, provider = %of.target, "using the new provider API key from the \
                     configuration file for this target");
@@ -133,7 +134,7 @@ impl KeySetter {
 
     /// Makes every target use its current API key.
     pub(crate) fn apply(&self, store: &Store) {
-        self.apply_to(store, self.sites());
+        self.apply_to(store, self.targets());
     }
 
     fn apply_to(&self, store: &Store, sites: impl IntoIterator<Item = HttpTarget>) {
@@ -144,11 +145,12 @@ impl KeySetter {
             None => {}
         }
         for HttpTarget { of, target } in sites {
-            let (Some(entry), Place::Http { credentials, .. }) = (store.entries().get(&of), &target.place) else {
+            let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.place)
+            else {
                 continue;
             };
             // The key was validated when it was set.
-            let with = |key: &str| credentials.form.with(key).ok().flatten();
+            let with = |key: &str| credentials.form.credential(key).ok().flatten();
             let change = Some(&entry.change).filter(|_| !entry.is_overruled);
             let before = change.and_then(|change| change.before.as_ref()).and_then(|before| {
                 Some(credential::PreviousCredential { credential: with(&before.key)?, until_us: before.until_us })
@@ -157,15 +159,15 @@ impl KeySetter {
                 Some(key) => with(key),
                 None => credentials.configured.clone(),
             };
-            if credentials.in_force().credential != credential {
+            if credentials.active().credential != credential {
                 target.forbidden.clear();
             }
-            credentials.set(InForce { credential, before });
+            credentials.set(ActiveKeys { credential, before });
         }
     }
 
     /// Removes previous API keys whose fallback period has expired.
-    pub(crate) fn forget(&self, store: &mut Store) {
+    pub(crate) fn remove_expired(&self, store: &mut Store) {
         let now_us = clock::wall_us();
         let is_over = |entry: &Entry| entry.change.before.as_ref().is_some_and(|before| before.until_us <= now_us);
         let over = store.entries().iter().filter(|(_, entry)| is_over(entry));
@@ -197,19 +199,19 @@ impl KeySetter {
         let mut changed = Vec::new();
         for site in sites {
             let Some((_, credentials)) = site.http() else { continue };
-            let InForce { credential, before } = credentials.in_force();
+            let ActiveKeys { credential, before } = credentials.active();
             let next = match key {
-                Some(key) => credentials.form.with(key).ok().flatten(),
+                Some(key) => credentials.form.credential(key).ok().flatten(),
                 None => credentials.configured.clone(),
             };
-            let until_us = now_us + BEFORE_US;
+            let until_us = now_us + PREVIOUS_KEY_TTL_US;
             let before = match credential.filter(|credential| Some(credential) != next.as_ref()) {
                 Some(credential) => Some(PreviousKey { key: credential.text(), until_us }),
                 // The same key was set again, so keep the existing fallback.
                 None => before.map(|before| PreviousKey { key: before.credential.text(), until_us: before.until_us }),
             };
             let change = Change { key: key.map(str::to_owned), before, set_us: now_us, by: by.to_owned() };
-            let replaced = KeyFingerprint::of(credentials.configured.as_ref());
+            let replaced = KeyFingerprint::from_key(credentials.configured.as_ref());
             changed.push((site.of.clone(), Entry { version, change, replaced, is_overruled: false }));
         }
         let given = changed.iter().map(|(of, entry)| setting(of, entry)).collect();
@@ -219,10 +221,10 @@ impl KeySetter {
     }
 
     /// Applies the changes from other nodes that are newer than this node's entries.
-    pub(crate) fn take(&self, store: &mut Store, given: Vec<Setting>) -> Result<(), String> {
+    pub(crate) fn merge_received(&self, store: &mut Store, given: Vec<Setting>) -> Result<(), String> {
         let configured: BTreeMap<TargetName, Option<KeyFingerprint>> = self
-            .sites()
-            .filter_map(|site| Some((site.of.clone(), KeyFingerprint::of(site.http()?.1.configured.as_ref()))))
+            .targets()
+            .filter_map(|site| Some((site.of.clone(), KeyFingerprint::from_key(site.http()?.1.configured.as_ref()))))
             .collect();
         let mut newer = Vec::new();
         for Setting { name, version, body } in given {
@@ -245,7 +247,7 @@ impl KeySetter {
 }
 
 /// Returns all targets of the given pools.
-pub(crate) fn sites_of(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
+pub(crate) fn pool_targets(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
     let of_pool = |pool: &Arc<Pool>| {
         let site = |target: &Arc<Target>| HttpTarget {
             of: TargetName { pool: pool.label.to_string(), target: target.name.to_string() },
@@ -266,7 +268,7 @@ pub(crate) fn setting(of: &TargetName, entry: &Entry) -> Setting {
     Setting { name: name(of), version: entry.version, body }
 }
 
-pub(crate) fn known(store: &Store) -> Vec<KnownSetting> {
+pub(crate) fn inventory(store: &Store) -> Vec<KnownSetting> {
     let known = |(of, entry): (&TargetName, &Entry)| KnownSetting {
         name: name(of),
         version: entry.version,

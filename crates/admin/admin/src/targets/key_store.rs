@@ -66,12 +66,12 @@ pub(crate) struct KeyFingerprint(String);
 impl KeyFingerprint {
     /// Returns the fingerprint of a key, or `None` if the system provides no randomness. Without a fingerprint, a
     /// change stays in effect until the next change.
-    pub(crate) fn of(key: Option<&Credential>) -> Option<Self> {
+    pub(crate) fn from_key(key: Option<&Credential>) -> Option<Self> {
         let salt = getrandom::u64().ok()?;
         Some(Self(Self::text(salt, key)))
     }
 
-    pub(crate) fn is_of(&self, key: Option<&Credential>) -> bool {
+    pub(crate) fn matches(&self, key: Option<&Credential>) -> bool {
         let salt = self.0.split_once(':').and_then(|(salt, _)| u64::from_str_radix(salt, 16).ok());
         salt.is_some_and(|salt| Self::text(salt, key).as_bytes().ct_eq(self.0.as_bytes()).into())
     }
@@ -168,7 +168,7 @@ fn write(path: &Path, entries: &BTreeMap<TargetName, Entry>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::routing::credential::Form;
+    use engine::routing::credential::KeyHeaderFormat;
     use gateway_config::Dialect;
     use std::os::unix::fs::PermissionsExt;
 
@@ -181,7 +181,7 @@ mod tests {
         let before = Some(PreviousKey { key: "sk-hunter1".into(), until_us: 9 });
         let change = Change { key: Some("sk-hunter2".into()), before, set_us: 7, by: "root".into() };
         let version = Version { number: 3, node: 2 };
-        let entry = Entry { version, change, replaced: KeyFingerprint::of(None), is_overruled: false };
+        let entry = Entry { version, change, replaced: KeyFingerprint::from_key(None), is_overruled: false };
         store.put([(of.clone(), entry.clone())]).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(Store::open(path.clone()).entries(), &BTreeMap::from([(of, entry)]));
@@ -199,12 +199,12 @@ mod tests {
 
     #[test]
     fn a_fingerprint_matches_only_its_own_key() {
-        let key = |text: &str| Form::of(Dialect::Openai, false).with(text).unwrap();
+        let key = |text: &str| KeyHeaderFormat::for_dialect(Dialect::Openai, false).credential(text).unwrap();
         let one = key("sk-hunter1");
         let other = key("sk-hunter2");
-        let mark = KeyFingerprint::of(one.as_ref()).unwrap();
-        assert!(mark.is_of(one.as_ref()) && !mark.is_of(other.as_ref()) && !mark.is_of(None));
-        assert!(KeyFingerprint::of(None).unwrap().is_of(None));
-        assert_ne!(KeyFingerprint::of(one.as_ref()), Some(mark), "each has a salt of its own");
+        let mark = KeyFingerprint::from_key(one.as_ref()).unwrap();
+        assert!(mark.matches(one.as_ref()) && !mark.matches(other.as_ref()) && !mark.matches(None));
+        assert!(KeyFingerprint::from_key(None).unwrap().matches(None));
+        assert_ne!(KeyFingerprint::from_key(one.as_ref()), Some(mark), "each has a salt of its own");
     }
 }

@@ -5,7 +5,7 @@ use crate::targets::key_store::{Entry, TargetName};
 use raft::KnownSetting;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use store::format::moment;
+use store::format::rfc3339;
 
 /// A change to a target's provider API key. The `Debug` output omits the key.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ impl fmt::Debug for TargetKeyChange {
 
 /// The result of changing a provider API key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetKeysChanged {
+pub struct TargetKeyOutcome {
     /// Whether the provider accepted the key in a test.
     pub tested: bool,
     /// The reason why the key was not tested.
@@ -97,9 +97,9 @@ pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<Know
         pool: of.pool,
         target: of.target,
         source: source.to_owned(),
-        set_at: moment(entry.change.set_us),
+        set_at: rfc3339(entry.change.set_us),
         by: entry.change.by.clone(),
-        fallback_until: entry.change.before.as_ref().map(|before| moment(before.until_us)),
+        fallback_until: entry.change.before.as_ref().map(|before| rfc3339(before.until_us)),
         nodes,
     }
 }

@@ -68,7 +68,7 @@ pub(crate) fn explain(app: &App, model: &str) -> RouteView {
         view.steps
             .push(format!("the context window is {most} tokens (input and output), and a longer request {beyond}"));
     }
-    view.steps.push(format!("work mode {}: {}", app.routing_policy.mode.name(), app.routing_policy.mode.meaning()));
+    view.steps.push(format!("work mode {}: {}", app.routing_policy.mode.name(), app.routing_policy.mode.description()));
     explain_targets(app, pool, &found.model, &mut view);
     for name in &pool.fallback {
         match app.pools.find(name) {
@@ -98,15 +98,19 @@ fn explain_targets(app: &App, pool: &Pool, model: &str, view: &mut RouteView) {
             name: target.name.to_string(),
             dialect: target.dialect.name().to_owned(),
             share_percent: turns * 100.0 / all,
-            upstream_model: target.model_named(&model.into()).to_string(),
-            computes_in: target.location.computes_in(&target.model_named(&model.into())).map(str::to_owned).collect(),
-            why: why_not(app, target),
+            upstream_model: target.upstream_model(&model.into()).to_string(),
+            computes_in: target
+                .location
+                .processing_regions(&target.upstream_model(&model.into()))
+                .map(str::to_owned)
+                .collect(),
+            why: unavailable_reason(app, target),
         });
     }
 }
 
 /// Returns the reason why a target is currently unavailable even for the smallest request, if any.
-fn why_not(app: &App, target: &Target) -> Option<String> {
+fn unavailable_reason(app: &App, target: &Target) -> Option<String> {
     match app.routing_policy.circuits.status(&target.name) {
         CircuitStatus::Open(after) => {
             return Some(format!("circuit breaker is open for at least {}", elapsed(after)));
@@ -116,7 +120,7 @@ fn why_not(app: &App, target: &Target) -> Option<String> {
         }
         CircuitStatus::Closed => {}
     }
-    let rest = target.pace.rest(1, Instant::now())?;
+    let rest = target.pace.delay(1, Instant::now())?;
     let why = if rest.has_no_room { "target's rate limit is reached" } else { "provider rejected a recent request" };
     Some(format!("{why}; available again in {}", elapsed(rest.lasts)))
 }

@@ -1,6 +1,6 @@
 //! Describes the state of a batch for users.
 
-use crate::output::{cell, plain};
+use crate::output::{cell, sanitize};
 use base::format::{count, duration, signed_money};
 use jiff::Timestamp;
 use serde_json::Value;
@@ -18,8 +18,8 @@ pub(super) fn state(batch: &Value) -> String {
 }
 
 /// Returns the reason that a batch is paused or has failed.
-pub(super) fn why(batch: &Value) -> Option<String> {
-    batch["tokligence"]["paused"].as_str().or(batch["errors"]["data"][0]["message"].as_str()).map(plain)
+pub(super) fn status_reason(batch: &Value) -> Option<String> {
+    batch["tokligence"]["paused"].as_str().or(batch["errors"]["data"][0]["message"].as_str()).map(sanitize)
 }
 
 /// Returns a batch's total, completed and failed request counts.
@@ -42,11 +42,11 @@ pub(super) fn cost(batch: &Value) -> String {
     }
 }
 
-pub(super) fn end(batch: &Value) -> String {
-    end_at(batch, (base::clock::wall_us() / 1_000_000).cast_signed())
+pub(super) fn format_end(batch: &Value) -> String {
+    format_end_at(batch, (base::clock::wall_us() / 1_000_000).cast_signed())
 }
 
-fn end_at(batch: &Value, now_s: i64) -> String {
+fn format_end_at(batch: &Value, now_s: i64) -> String {
     let until = |at: &Value| {
         let at = at.as_i64().or_else(|| Some(at.as_str()?.parse::<Timestamp>().ok()?.as_second()))?;
         Some(span(at - now_s))
@@ -70,13 +70,13 @@ fn span(seconds: i64) -> String {
 /// Describes the progress of a batch in the provider's batch API, if that API is used.
 pub(super) fn service(batch: &Value) -> Option<String> {
     let service = &batch["tokligence"]["provider_service"];
-    let service_name = format!("The batch API of target \"{}\"", plain(service["target"].as_str()?));
+    let service_name = format!("The batch API of target \"{}\"", sanitize(service["target"].as_str()?));
     let completed = base::format::plural(service["answered"].as_u64().unwrap_or(0), "request");
     Some(match service["ended"].as_str() {
         None if has_ended(batch) => format!("{service_name} completed {completed} at its discounted price."),
         None => format!("{service_name} is processing this batch at its discounted price. This can take hours."),
         Some(why) => {
-            format!("{service_name} completed {completed}, then stopped: {}.", plain(why).trim_end_matches('.'))
+            format!("{service_name} completed {completed}, then stopped: {}.", sanitize(why).trim_end_matches('.'))
         }
     })
 }
@@ -91,10 +91,13 @@ mod tests {
         let forecast = json!({ "earliest": "1970-01-01T00:01:30Z", "likely": "1970-01-01T00:10:00Z",
             "latest": "1970-01-01T03:00:00Z", "is_in_time": true });
         let mut batch = json!({ "status": "in_progress", "expires_at": 300, "tokligence": { "forecast": forecast } });
-        assert_eq!(end_at(&batch, 0), "in about 10 min (90 s to 3 h)");
+        assert_eq!(format_end_at(&batch, 0), "in about 10 min (90 s to 3 h)");
         batch["tokligence"]["forecast"]["is_in_time"] = false.into();
-        assert_eq!(end_at(&batch, 0), "about 10 min, but unfinished requests expire in 5 min");
+        assert_eq!(format_end_at(&batch, 0), "about 10 min, but unfinished requests expire in 5 min");
         batch["tokligence"] = json!({ "cost_nano_usd": 12_345_678, "estimate_nano_usd": 4_201_000_000_u64 });
-        assert_eq!((end_at(&batch, 0), cost(&batch)), ("within 5 min".to_owned(), "$0.01 of about $4.20".to_owned()));
+        assert_eq!(
+            (format_end_at(&batch, 0), cost(&batch)),
+            ("within 5 min".to_owned(), "$0.01 of about $4.20".to_owned())
+        );
     }
 }

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// The idle timeout for a download.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of one row. An incomplete response has both text and an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,11 +24,15 @@ pub(super) type Results = HashMap<usize, RowResult>;
 /// Collects a batch's results for the rows that have no response yet. Files that no longer exist are skipped.
 pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Results) -> Result<(), Failure> {
     for file in ["output_file_id", "error_file_id"].into_iter().filter_map(|file| batch[file].as_str()) {
-        let mut body =
-            match context.client.patient(SILENCE_MAX).stream(Call::get(&["v1", "files", file, "content"])).await {
-                Err(Failure::Refused(_)) => continue,
-                body => body?,
-            };
+        let mut body = match context
+            .client
+            .with_min_timeout(IDLE_TIMEOUT)
+            .stream(Call::get(&["v1", "files", file, "content"]))
+            .await
+        {
+            Err(Failure::Refused(_)) => continue,
+            body => body?,
+        };
         let broken = || {
             Failure::Unreachable(
                 "The download of the results was interrupted. Run the same command again to retry.".to_owned(),
@@ -36,7 +40,7 @@ pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Resul
         };
         let mut line = Vec::new();
         while let Some(chunk) =
-            tokio::time::timeout(SILENCE_MAX, body.chunk()).await.ok().and_then(Result::ok).ok_or_else(broken)?
+            tokio::time::timeout(IDLE_TIMEOUT, body.chunk()).await.ok().and_then(Result::ok).ok_or_else(broken)?
         {
             for part in chunk.split_inclusive(|byte| *byte == b'\n') {
                 line.extend_from_slice(part);
@@ -71,24 +75,24 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
 }
 
 /// Returns the table as CSV with two result columns, and a byte order mark so that Excel detects UTF-8.
-pub(super) fn written(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::Error> {
+pub(super) fn to_csv(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::Error> {
     let mut table = csv::Writer::from_writer(b"\xef\xbb\xbf".to_vec());
     let free = |name: &str| {
         let mut names = (1..).map(|number| if number == 1 { name.to_owned() } else { format!("{name}_{number}") });
         names.find(|name| !sheet.head.contains(name)).unwrap_or_default()
     };
-    table.write_record(sheet.head.iter().map(|name| as_text(name)).chain([free("answer"), free("error")]))?;
+    table.write_record(sheet.head.iter().map(|name| escape_formula(name)).chain([free("answer"), free("error")]))?;
     let without = RowResult { answer: None, error: "this row has no prompt".to_owned() };
     for (place, (_, cells)) in sheet.rows.iter().enumerate() {
         let RowResult { answer, error } = results.get(&place).unwrap_or(&without);
         let own = (0..sheet.head.len()).map(|column| cells.get(column).map_or("", String::as_str));
-        table.write_record(own.chain([answer.as_deref().unwrap_or_default(), error]).map(as_text))?;
+        table.write_record(own.chain([answer.as_deref().unwrap_or_default(), error]).map(escape_formula))?;
     }
     table.into_inner().map_err(|error| error.into_error().into())
 }
 
 /// Escapes a cell so that spreadsheets do not evaluate it as a formula.
-fn as_text(cell: &str) -> String {
+fn escape_formula(cell: &str) -> String {
     let is_number =
         cell.get(1..).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte)));
     let is_formula = cell.starts_with(['=', '@', '\t', '\r']) || cell.starts_with(['+', '-']) && !is_number;
@@ -113,6 +117,6 @@ mod tests {
         let results = lines.iter().filter_map(|line| read(line.as_bytes())).collect();
         let expected =
             "\u{feff}prompt,answer,answer_2,error\n\"a, b\",-5,\"'=1+1\nno\",\nc,,,late\n,x,,this row has no prompt\n";
-        assert_eq!(String::from_utf8(written(&sheet, &results).unwrap()).unwrap(), expected);
+        assert_eq!(String::from_utf8(to_csv(&sheet, &results).unwrap()).unwrap(), expected);
     }
 }

@@ -4,12 +4,12 @@
 //! resumes the work, and nothing is paid for twice.
 
 use super::results::{self, Results};
-use super::{display, own};
+use super::{display, fetch_own_batches};
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::limits::nano_usd;
-use crate::output::plain;
+use crate::output::sanitize;
 use crate::sheet::{self, Sheet};
 use base::format::{count, plural, signed_money};
 use clap::Args;
@@ -24,13 +24,13 @@ use tokio::time::Instant;
 
 const ROWS_MAX: usize = 50_000;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between progress messages when no progress bar can be shown.
-const TELL_EVERY: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The maximum time that the gateway can be unavailable before the command exits. The batch itself continues.
-const AWAY_MAX: Duration = Duration::from_secs(3_600);
+const OUTAGE_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
@@ -74,11 +74,11 @@ impl RunArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         // Handling SIGHUP keeps the command running when its terminal closes.
         let _hangups = signal(SignalKind::hangup()).map_err(Failure::io)?;
-        self.check_out()?;
+        self.check_output_path()?;
         let (sheet, lines) = self.read()?;
         let digest = lines.iter().fold(Sha256::new(), |digest, (_, line)| digest.chain_update(line));
         let digest = format!("{:x}", digest.finalize());
-        let mut batches = if self.again { Vec::new() } else { earlier(context, &digest).await? };
+        let mut batches = if self.again { Vec::new() } else { previous_batches(context, &digest).await? };
         let mut results = Results::new();
         let running = batches.pop_if(|last| !display::has_ended(last));
         for batch in &batches {
@@ -90,7 +90,7 @@ impl RunArgs {
         let batch = match running {
             Some(running) => Some(running),
             None if open.is_empty() => None,
-            None => Some(self.begin(context, &open, &digest, batches.is_empty()).await?),
+            None => Some(self.submit(context, &open, &digest, batches.is_empty()).await?),
         };
         match batch {
             Some(batch) => {
@@ -98,16 +98,16 @@ impl RunArgs {
                 results::gather(context, &batch, &mut results).await?;
                 batches.push(batch);
             }
-            None => say(
+            None => print_progress(
                 context,
                 "Reused the responses from an earlier run at no cost. Add `--again` to run the prompts again.",
             ),
         }
-        self.end(context, (&sheet, lines.len()), &results, &batches)
+        self.finish(context, (&sheet, lines.len()), &results, &batches)
     }
 
     /// Checks that the results can be written, before any cost is incurred.
-    fn check_out(&self) -> Result<(), Failure> {
+    fn check_output_path(&self) -> Result<(), Failure> {
         let wrong =
             |why: &str| Err(Failure::Usage(format!("Cannot write the results to {}: {why}.", self.out.display())));
         let folder = self.out.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(".".as_ref());
@@ -129,8 +129,8 @@ impl RunArgs {
 
     /// Reads the table, and builds a batch input line for each row that has a prompt.
     fn read(&self) -> Result<(Sheet, Vec<(usize, String)>), Failure> {
-        let name = sheet::named(&self.column);
-        let sheet = sheet::read_sentences(&self.prompts, &name).map_err(|failure| match failure {
+        let name = sheet::normalize_column(&self.column);
+        let sheet = sheet::read_free_text(&self.prompts, &name).map_err(|failure| match failure {
             Failure::Usage(why) if why.contains("has no column named") => {
                 Failure::Usage(format!("{why} To read prompts from a different column, use `--column`."))
             }
@@ -163,11 +163,11 @@ impl RunArgs {
         }
     }
 
-    async fn begin(&self, context: &Context, lines: &[&str], digest: &str, is_first: bool) -> Result<Value, Failure> {
-        const BEFORE: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
+    async fn submit(&self, context: &Context, lines: &[&str], digest: &str, is_first: bool) -> Result<Value, Failure> {
+        const MULTIPART_PREFIX: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
             Content-Disposition: form-data; name=\"file\"; filename=\"prompts.jsonl\"\r\n\r\n";
         let client = &context.client;
-        let form = [&[BEFORE], lines, &["\r\n--lines--\r\n"]].concat().concat();
+        let form = [&[MULTIPART_PREFIX], lines, &["\r\n--lines--\r\n"]].concat().concat();
         let file: Value =
             client.json(Call::upload(&["v1", "files"], "multipart/form-data; boundary=lines", form.into())).await?;
         let wanted = json!({
@@ -176,14 +176,16 @@ impl RunArgs {
         });
         let call = Call::post(&["v1", "batches"], &wanted)
             .header("x-tokligence-session-budget-usd", self.budget_usd.map(Dollars));
-        let batch: Result<Value, _> = client.json(call.patient()).await;
+        let batch: Result<Value, _> = client.json(call.with_long_timeout()).await;
         // The batch can still read the file while it runs. If the deletion fails, the file expires on its own.
         let _ = client.json::<Value>(Call::delete(&["v1", "files", file["id"].as_str().unwrap_or_default()])).await;
         let batch = batch?;
-        display::why(&batch).filter(|_| display::has_ended(&batch)).map_or(Ok(batch), |why| Err(Failure::Refused(why)))
+        display::status_reason(&batch)
+            .filter(|_| display::has_ended(&batch))
+            .map_or(Ok(batch), |why| Err(Failure::Refused(why)))
     }
 
-    fn end(
+    fn finish(
         &self,
         context: &Context,
         (sheet, prompts): (&Sheet, usize),
@@ -197,7 +199,7 @@ impl RunArgs {
                 self.out.display()
             ))
         };
-        let table = results::written(sheet, results).map_err(|error| unwritten(&error))?;
+        let table = results::to_csv(sheet, results).map_err(|error| unwritten(&error))?;
         std::fs::write(&self.out, table).map_err(|error| unwritten(&error))?;
         let answered = results.values().filter(|result| result.answer.is_some()).count();
         let cost: i64 = batches.iter().filter_map(|batch| batch["tokligence"]["cost_nano_usd"].as_i64()).sum();
@@ -219,8 +221,8 @@ impl RunArgs {
                     "Some prompts failed. See the `error` column in the output file for details.".to_owned(),
                 ));
             }
-            status => display::why(last)
-                .unwrap_or_else(|| format!("The batch ended with status \"{}\"", plain(status.unwrap_or_default()))),
+            status => display::status_reason(last)
+                .unwrap_or_else(|| format!("The batch ended with status \"{}\"", sanitize(status.unwrap_or_default()))),
         };
         Err(Failure::Refused(format!(
             "{}. Run the same command again to retry only the remaining prompts.",
@@ -230,9 +232,9 @@ impl RunArgs {
 }
 
 /// Returns a table's batches since the whole table was last submitted, oldest first.
-async fn earlier(context: &Context, digest: &str) -> Result<Vec<Value>, Failure> {
+async fn previous_batches(context: &Context, digest: &str) -> Result<Vec<Value>, Failure> {
     let mut found: Vec<Value> =
-        own(context).await?.into_iter().filter(|batch| batch["metadata"]["table"] == digest).collect();
+        fetch_own_batches(context).await?.into_iter().filter(|batch| batch["metadata"]["table"] == digest).collect();
     found.truncate(found.iter().position(|batch| batch["metadata"]["part"] == "all").map_or(usize::MAX, |at| at + 1));
     found.reverse();
     Ok(found)
@@ -240,8 +242,8 @@ async fn earlier(context: &Context, digest: &str) -> Result<Vec<Value>, Failure>
 
 /// Shows a batch's progress until it ends, and returns its final state.
 async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
-    let id = plain(batch["id"].as_str().unwrap_or_default());
-    say(
+    let id = sanitize(batch["id"].as_str().unwrap_or_default());
+    print_progress(
         context,
         &format!(
             "The batch runs on the gateway and continues if you close this terminal. To stop it, run `gateway batch \
@@ -261,30 +263,30 @@ async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
     while !display::has_ended(&batch) {
         let [_, answered, failed] = display::counts(&batch);
         let end = if batch["status"] == "in_progress" {
-            format!("ETA: {}", display::end(&batch))
+            format!("ETA: {}", display::format_end(&batch))
         } else {
             display::state(&batch)
         };
         let text = format!("{}  {}  {}", display::lines(&batch), display::cost(&batch), end);
-        let paused = batch["tokligence"]["paused"].as_str().map(|why| format!("Paused: {}", plain(why)));
+        let paused = batch["tokligence"]["paused"].as_str().map(|why| format!("Paused: {}", sanitize(why)));
         for (known, note) in notes.iter_mut().zip([paused, display::service(&batch)]) {
             // The same rejection recurs with different numbers, so print only the first message.
             if let Some(note) = note.as_ref().filter(|_| known.is_none()) {
-                bar.suspend(|| say(context, note));
+                bar.suspend(|| print_progress(context, note));
             }
             *known = note;
         }
-        if bar.is_hidden() && told.elapsed() >= TELL_EVERY {
-            say(context, &text);
+        if bar.is_hidden() && told.elapsed() >= PROGRESS_INTERVAL {
+            print_progress(context, &text);
             told = Instant::now();
         }
         bar.set_position(answered + failed);
         bar.set_message(text);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         match context.client.json(Call::get(&["v1", "batches", &id])).await {
             Ok(now) => (batch, heard) = (now, Instant::now()),
             Err(Failure::Unreachable(_) | Failure::NoQuorum(_) | Failure::Unhealthy(_))
-                if heard.elapsed() < AWAY_MAX => {}
+                if heard.elapsed() < OUTAGE_MAX => {}
             Err(failure) => return Err(failure),
         }
     }
@@ -293,6 +295,6 @@ async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
 }
 
 /// Prints a progress message. Errors are ignored, because the terminal may have been closed.
-fn say(context: &Context, text: &str) {
-    let _ = context.output.say(text);
+fn print_progress(context: &Context, text: &str) {
+    let _ = context.output.progress(text);
 }

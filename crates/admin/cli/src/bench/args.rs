@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use store::priority_names;
 
-const LOAD: &str = "Load options";
-const REQUEST: &str = "Request options";
-const TRACE: &str = "Trace replay options";
-const RESULTS: &str = "Result options";
+const LOAD_HEADING: &str = "Load options";
+const REQUEST_HEADING: &str = "Request options";
+const TRACE_HEADING: &str = "Trace replay options";
+const RESULTS_HEADING: &str = "Result options";
 
 /// Run a load test and report throughput and latency.
 ///
@@ -20,75 +20,77 @@ const RESULTS: &str = "Result options";
                         gateway bench --model gpt-5-mini --rate 20 --duration 60s --stream")]
 pub(crate) struct BenchArgs {
     /// Model to send requests to.
-    #[arg(long, short, default_value = "loopback", help_heading = REQUEST)]
+    #[arg(long, short, default_value = "loopback", help_heading = REQUEST_HEADING)]
     pub(crate) model: String,
-    /// Number of requests to keep in flight (closed loop).
-    #[arg(long, short, default_value_t = 16, conflicts_with_all = ["rate", "trace"], help_heading = LOAD)]
+    /// Number of concurrent requests. A new request starts whenever another finishes (closed loop).
+    #[arg(long, short, default_value_t = 16, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
     pub(crate) concurrency: usize,
     /// Total number of requests to send [default: 1000, or unlimited with --duration].
-    #[arg(long, short = 'n', help_heading = LOAD)]
+    #[arg(long, short = 'n', help_heading = LOAD_HEADING)]
     pub(crate) requests: Option<u64>,
     /// Stop sending new requests after this time, e.g. 30s.
-    #[arg(long, short, value_parser = humantime::parse_duration, help_heading = LOAD)]
+    #[arg(long, short, value_parser = humantime::parse_duration, help_heading = LOAD_HEADING)]
     pub(crate) duration: Option<Duration>,
     /// Send this many requests per second, regardless of how many are in flight (open loop).
-    #[arg(long, conflicts_with = "trace", help_heading = LOAD)]
+    #[arg(long, conflicts_with = "trace", help_heading = LOAD_HEADING)]
     pub(crate) rate: Option<f64>,
-    /// Replay a trace file in the Azure LLM inference format (TIMESTAMP,ContextTokens,GeneratedTokens).
-    #[arg(long, value_name = "FILE", help_heading = TRACE)]
+    /// Replay recorded traffic from a trace file in the Azure LLM inference format
+    /// (TIMESTAMP,ContextTokens,GeneratedTokens).
+    #[arg(long, value_name = "FILE", help_heading = TRACE_HEADING)]
     pub(crate) trace: Option<PathBuf>,
     /// Replay speed multiplier, e.g. 10 for ten times faster.
-    #[arg(long, default_value_t = 1.0, requires = "trace", help_heading = TRACE)]
+    #[arg(long, default_value_t = 1.0, requires = "trace", help_heading = TRACE_HEADING)]
     pub(crate) time_scale: f64,
     /// Replay only the first N requests of the trace.
-    #[arg(long, value_name = "N", requires = "trace", help_heading = TRACE)]
+    #[arg(long, value_name = "N", requires = "trace", help_heading = TRACE_HEADING)]
     pub(crate) limit: Option<usize>,
     /// Filler text used to build the prompts for a trace. The text is repeated once for each input token. Use a
     /// single-byte character if the model's tokenizer is `bytes`.
-    #[arg(long, default_value = " the", requires = "trace", help_heading = TRACE)]
+    #[arg(long, default_value = " the", requires = "trace", help_heading = TRACE_HEADING)]
     pub(crate) token_text: String,
     /// File with one API key per line. Requests cycle through these keys instead of using --api-key.
-    #[arg(long, value_name = "FILE", help_heading = REQUEST)]
+    #[arg(long, value_name = "FILE", help_heading = REQUEST_HEADING)]
     pub(crate) api_keys: Option<PathBuf>,
     /// Size of each prompt in bytes.
-    #[arg(long, default_value_t = 256, conflicts_with = "trace", help_heading = REQUEST)]
+    #[arg(long, default_value_t = 256, conflicts_with = "trace", help_heading = REQUEST_HEADING)]
     pub(crate) prompt_bytes: usize,
     /// JSON file to send as the request body, without modification. The file determines which model is used and whether
     /// responses are streamed.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["model", "trace", "prompt_bytes", "max_tokens", "stream"], help_heading = REQUEST)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["model", "trace", "prompt_bytes", "max_tokens", "stream"], help_heading = REQUEST_HEADING)]
     pub(crate) body: Option<PathBuf>,
     /// API format of the requests.
     #[arg(long = "api-format", alias = "dialect", value_name = "FORMAT", value_enum, default_value_t = Dialect::Openai)]
-    #[arg(conflicts_with = "trace", help_heading = REQUEST)]
+    #[arg(conflicts_with = "trace", help_heading = REQUEST_HEADING)]
     pub(crate) dialect: Dialect,
     /// Maximum output tokens per request. Defaults to 16, or to the recorded output length when you replay a trace. If
-    /// you set both this option and --trace, each request passes the recorded output length to mock servers in
-    /// `x-bench-output-tokens` and `metadata.bench_output_tokens`.
-    #[arg(long, help_heading = REQUEST)]
+    /// you set both this option and --trace, each request still includes the recorded output length. Mock servers can
+    /// read that length from `x-bench-output-tokens` and `metadata.bench_output_tokens`.
+    #[arg(long, help_heading = REQUEST_HEADING)]
     pub(crate) max_tokens: Option<u64>,
     /// Request streaming responses.
-    #[arg(long, short, help_heading = REQUEST)]
+    #[arg(long, short, help_heading = REQUEST_HEADING)]
     pub(crate) stream: bool,
-    /// Weighted mix of request priorities, e.g. `0:5,5:95` or `high:5,normal:95` [default: the API key's priority].
-    #[arg(long, value_name = "P:WEIGHT,..", value_parser = parse_mix, help_heading = REQUEST)]
+    /// Mix of request priorities, as PRIORITY:WEIGHT pairs, e.g. `0:5,5:95` or `high:5,normal:95` [default: the API
+    /// key's priority].
+    #[arg(long, value_name = "P:WEIGHT,..", value_parser = parse_mix, help_heading = REQUEST_HEADING)]
     pub(crate) priority_mix: Option<Mix>,
     /// Use HTTP/2 without TLS, with up to 100 concurrent requests per connection (closed loop only).
-    #[arg(long, conflicts_with_all = ["rate", "trace"], help_heading = LOAD)]
+    #[arg(long, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
     pub(crate) http2: bool,
     /// Timeout for each request.
-    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration, help_heading = REQUEST)]
+    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration, help_heading = REQUEST_HEADING)]
     pub(crate) request_timeout: Duration,
     /// Number of warm-up requests to send before measuring.
-    #[arg(long, default_value_t = 0, conflicts_with_all = ["rate", "trace"], help_heading = LOAD)]
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
     pub(crate) warmup: u64,
     /// Write the result of each request to this CSV file.
-    #[arg(long, value_name = "FILE", help_heading = RESULTS)]
+    #[arg(long, value_name = "FILE", help_heading = RESULTS_HEADING)]
     pub(crate) csv: Option<PathBuf>,
     /// Exit with code 0 even if requests fail or are rejected, e.g. when you test a rate limit.
-    #[arg(long, help_heading = RESULTS)]
+    #[arg(long, help_heading = RESULTS_HEADING)]
     pub(crate) allow_failures: bool,
     /// Hide the progress bar.
-    #[arg(long, short, help_heading = RESULTS)]
+    #[arg(long, short, help_heading = RESULTS_HEADING)]
     pub(crate) quiet: bool,
 }
 

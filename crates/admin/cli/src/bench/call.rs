@@ -11,11 +11,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const PRIORITY: HeaderName = HeaderName::from_static("x-tokligence-priority");
-const WISHED_OUTPUT: HeaderName = HeaderName::from_static("x-bench-output-tokens");
+const OUTPUT_TOKENS_HEADER: HeaderName = HeaderName::from_static("x-bench-output-tokens");
 /// The number of trailing stream bytes to keep: enough for the usage chunk, an error event and `[DONE]`.
-const TAIL: usize = 4 * 1024;
+const TAIL_BYTES: usize = 4 * 1024;
 /// The number of concurrent requests per HTTP/2 connection.
-const STREAMS: usize = 100;
+const STREAMS_PER_CONNECTION: usize = 100;
 
 /// A request sender that is cheap to clone.
 #[derive(Clone, Debug)]
@@ -126,7 +126,7 @@ impl Caller {
     pub(crate) fn new(endpoint: &str, api_key: &str, args: &BenchArgs) -> anyhow::Result<Self> {
         // `main` may have installed the provider already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let connections = if args.http2 { args.concurrency.div_ceil(STREAMS) } else { 1 };
+        let connections = if args.http2 { args.concurrency.div_ceil(STREAMS_PER_CONNECTION) } else { 1 };
         let clients = (0..connections.max(1)).map(|_| client(args)).collect::<Result<_, _>>()?;
         let path = match args.dialect {
             Dialect::Openai => "chat/completions",
@@ -168,7 +168,7 @@ impl Caller {
             headers.insert(PRIORITY, HeaderValue::from(u16::from(priority)));
         }
         if let Some(tokens) = job.wished_output {
-            headers.insert(WISHED_OUTPUT, HeaderValue::from(tokens));
+            headers.insert(OUTPUT_TOKENS_HEADER, HeaderValue::from(tokens));
         }
         let started = origin.elapsed();
         let mut sample = Sample {
@@ -187,7 +187,7 @@ impl Caller {
         };
         match http.post(url).headers(headers).body(job.body).send().await {
             Ok(response) => self.read(response, job.stream, origin, &mut sample).await,
-            Err(error) => sample.outcome = Outcome::Broken(reason(&error)),
+            Err(error) => sample.outcome = Outcome::Broken(root_cause(&error)),
         }
         sample.ended = origin.elapsed();
         sample
@@ -213,20 +213,20 @@ impl Caller {
                 Ok(Some(bytes)) => {
                     sample.first_byte.get_or_insert_with(|| origin.elapsed());
                     tail.extend_from_slice(&bytes);
-                    if stream && is_ok && tail.len() > 2 * TAIL {
-                        told_first.get_or_insert_with(|| number_after(&tail[..TAIL], of_prompt));
-                        tail.drain(..tail.len() - TAIL);
+                    if stream && is_ok && tail.len() > 2 * TAIL_BYTES {
+                        told_first.get_or_insert_with(|| number_after(&tail[..TAIL_BYTES], of_prompt));
+                        tail.drain(..tail.len() - TAIL_BYTES);
                     }
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    sample.outcome = Outcome::Broken(reason(&error));
+                    sample.outcome = Outcome::Broken(root_cause(&error));
                     return;
                 }
             }
         }
         sample.outcome = if !is_ok {
-            refusal(&tail)
+            parse_rejection(&tail)
         } else if stream && self.dialect == Dialect::Openai && !ends_properly(&tail) {
             Outcome::Broken("the stream ended without [DONE]".to_owned())
         } else if stream && self.dialect == Dialect::Anthropic && !ends_with_stop(&tail) {
@@ -270,7 +270,7 @@ fn ends_with_stop(tail: &[u8]) -> bool {
 }
 
 /// Parses an error body in any of the API formats.
-fn refusal(body: &[u8]) -> Outcome {
+fn parse_rejection(body: &[u8]) -> Outcome {
     let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &body["error"];
     let text = |name: &str| error[name].as_str().unwrap_or_default();
@@ -290,7 +290,7 @@ fn number_after(text: &[u8], name: &[u8]) -> Option<u64> {
 }
 
 /// Returns the innermost cause of an error. The outer layers only add their own names and the URL.
-fn reason(error: &reqwest::Error) -> String {
+fn root_cause(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         return "timeout".to_owned();
     }
@@ -319,9 +319,9 @@ mod tests {
     fn a_rejection_is_labeled_by_code_and_size() {
         let queue = br#"{"error":{"message":"at capacity","type":"requests","code":"rate_limit_exceeded"}}"#;
         let expected = Outcome::Refused { code: "rate_limit_exceeded".into(), too_large: false };
-        assert_eq!(refusal(queue), expected);
+        assert_eq!(parse_rejection(queue), expected);
         let large = br#"{"error":{"message":"the request is too large: ..","type":"tokens","code":null}}"#;
-        assert_eq!(refusal(large), Outcome::Refused { code: "tokens".into(), too_large: true });
-        assert_eq!(refusal(b"<html>"), Outcome::Refused { code: String::new(), too_large: false });
+        assert_eq!(parse_rejection(large), Outcome::Refused { code: "tokens".into(), too_large: true });
+        assert_eq!(parse_rejection(b"<html>"), Outcome::Refused { code: String::new(), too_large: false });
     }
 }

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-const REDRAW: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A load test that is ready to run.
-pub(crate) struct Drive {
+pub(crate) struct LoadTest {
     plan: Arc<Plan>,
     caller: Caller,
 }
@@ -34,7 +34,7 @@ pub(crate) struct Run {
 }
 
 /// The state that the workers share.
-struct Shared {
+struct WorkerState {
     plan: Arc<Plan>,
     caller: Caller,
     origin: Instant,
@@ -46,7 +46,7 @@ struct Shared {
     stop: watch::Receiver<bool>,
 }
 
-impl Drive {
+impl LoadTest {
     pub(crate) fn new(plan: Arc<Plan>, caller: Caller) -> Self {
         Self { plan, caller }
     }
@@ -55,7 +55,7 @@ impl Drive {
     pub(crate) async fn run(self, bar: &ProgressBar) -> Run {
         let (stopper, stop) = watch::channel(false);
         let stopped = Arc::new(AtomicBool::new(false));
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(WorkerState {
             plan: self.plan,
             caller: self.caller,
             origin: Instant::now(),
@@ -78,10 +78,10 @@ impl Drive {
                 std::future::pending::<()>().await;
             }
         });
-        let painter = tokio::spawn(paint(Arc::clone(&shared), bar.clone()));
+        let painter = tokio::spawn(draw_progress(Arc::clone(&shared), bar.clone()));
         let samples = match shared.plan.pace {
-            Pace::Closed { concurrency } => closed(&shared, concurrency).await,
-            Pace::Open { .. } => open(&shared).await,
+            Pace::Closed { concurrency } => run_closed_loop(&shared, concurrency).await,
+            Pace::Open { .. } => run_open_loop(&shared).await,
         };
         painter.abort();
         watcher.abort();
@@ -96,7 +96,7 @@ impl Drive {
     }
 }
 
-impl Shared {
+impl WorkerState {
     /// Sends one request. Returns `None` if the request was abandoned.
     async fn send(&self, job: Job, stop: &mut watch::Receiver<bool>) -> Option<Sample> {
         let now = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
@@ -112,19 +112,19 @@ impl Shared {
         sample
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         *self.stop.borrow() || self.plan.duration.is_some_and(|duration| self.origin.elapsed() >= duration)
     }
 }
 
-async fn closed(shared: &Arc<Shared>, concurrency: usize) -> Vec<Sample> {
+async fn run_closed_loop(shared: &Arc<WorkerState>, concurrency: usize) -> Vec<Sample> {
     let mut workers = JoinSet::new();
     for _ in 0..concurrency {
         let shared = Arc::clone(shared);
         workers.spawn(async move {
             let mut stop = shared.stop.clone();
             let mut samples = Vec::new();
-            while !shared.is_over() {
+            while !shared.is_finished() {
                 let Some(job) = shared.plan.job(shared.next.fetch_add(1, Ordering::Relaxed)) else { break };
                 samples.extend(shared.send(job, &mut stop).await);
             }
@@ -134,7 +134,7 @@ async fn closed(shared: &Arc<Shared>, concurrency: usize) -> Vec<Sample> {
     workers.join_all().await.into_iter().flatten().collect()
 }
 
-async fn open(shared: &Arc<Shared>) -> Vec<Sample> {
+async fn run_open_loop(shared: &Arc<WorkerState>) -> Vec<Sample> {
     let mut requests = JoinSet::new();
     let mut samples = Vec::new();
     let mut stop = shared.stop.clone();
@@ -164,8 +164,8 @@ async fn open(shared: &Arc<Shared>) -> Vec<Sample> {
     samples
 }
 
-async fn paint(shared: Arc<Shared>, bar: ProgressBar) {
-    let mut turn = tokio::time::interval(REDRAW);
+async fn draw_progress(shared: Arc<WorkerState>, bar: ProgressBar) {
+    let mut turn = tokio::time::interval(REDRAW_INTERVAL);
     loop {
         turn.tick().await;
         bar.set_position(shared.done.load(Ordering::Relaxed));

@@ -18,7 +18,7 @@ pub(crate) use args::BenchArgs;
 use super::failure::Failure;
 use anyhow::{Context, bail};
 use call::{Caller, Outcome, Sample};
-use driver::Drive;
+use driver::LoadTest;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use plan::Plan;
 use report::Summary;
@@ -55,7 +55,7 @@ async fn measure(args: BenchArgs, endpoint: String, api_key: String, json: bool)
         warm_up(&args, &plan, &caller).await?;
     }
     let bar = progress(&args, &plan);
-    let drive = Drive::new(Arc::clone(&plan), caller);
+    let drive = LoadTest::new(Arc::clone(&plan), caller);
     let run = drive.run(&bar).await;
     bar.finish_and_clear();
     if let Some(path) = &args.csv {
@@ -74,8 +74,8 @@ async fn measure(args: BenchArgs, endpoint: String, api_key: String, json: bool)
 }
 
 async fn warm_up(args: &BenchArgs, plan: &Plan, caller: &Caller) -> anyhow::Result<()> {
-    let warmup = Arc::new(plan.closed(args.concurrency, args.warmup));
-    let run = Drive::new(warmup, caller.clone()).run(&ProgressBar::hidden()).await;
+    let warmup = Arc::new(plan.to_closed_loop(args.concurrency, args.warmup));
+    let run = LoadTest::new(warmup, caller.clone()).run(&ProgressBar::hidden()).await;
     if run.stopped_early {
         bail!("The load test was stopped during warm-up");
     }

@@ -96,10 +96,10 @@ impl Plan {
             max_tokens: args.max_tokens,
             stream: args.stream,
             dialect: args.dialect,
-            priorities: args.priority_mix.as_ref().map(spread).unwrap_or_default(),
+            priorities: args.priority_mix.as_ref().map(interleave).unwrap_or_default(),
         };
         match (&args.trace, &args.body) {
-            (_, Some(path)) => plan.take_body(path)?,
+            (_, Some(path)) => plan.load_body(path)?,
             (Some(path), None) => {
                 let arrivals = trace::read(path, args.limit)?;
                 let available = arrivals.len() as u64;
@@ -119,7 +119,7 @@ impl Plan {
     }
 
     /// Uses the contents of a file as the body of every request.
-    fn take_body(&mut self, path: &Path) -> anyhow::Result<()> {
+    fn load_body(&mut self, path: &Path) -> anyhow::Result<()> {
         #[derive(Deserialize)]
         struct Head {
             model: String,
@@ -136,7 +136,7 @@ impl Plan {
     }
 
     /// Returns a closed-loop copy of the plan with the given concurrency and number of requests.
-    pub(crate) fn closed(&self, concurrency: usize, requests: u64) -> Self {
+    pub(crate) fn to_closed_loop(&self, concurrency: usize, requests: u64) -> Self {
         Self { pace: Pace::Closed { concurrency }, requests: Some(requests), duration: None, ..self.clone() }
     }
 
@@ -158,7 +158,7 @@ impl Plan {
         let place = usize::try_from(index).ok()?;
         let priority = self.priorities.get(place % self.priorities.len().max(1)).copied();
         let (due, body, wished_output) = match &self.prompts {
-            Prompts::Same { body } => (self.due(index), body.clone(), None),
+            Prompts::Same { body } => (self.start_offset(index), body.clone(), None),
             Prompts::Trace { arrivals, time_scale, token_text } => {
                 let arrival = arrivals.get(place)?;
                 let output = arrival.output_tokens.max(1);
@@ -170,7 +170,7 @@ impl Plan {
         Some(Job { index, due, priority, body, stream: self.stream, wished_output })
     }
 
-    fn due(&self, index: u64) -> Duration {
+    fn start_offset(&self, index: u64) -> Duration {
         match self.pace {
             Pace::Open { per_sec: Some(rate) } => Duration::from_secs_f64(index as f64 / rate),
             _ => Duration::ZERO,
@@ -198,7 +198,7 @@ impl Plan {
 }
 
 /// Returns one round of a priority mix, spread as evenly as the weights allow (smooth weighted round robin).
-fn spread(mix: &Mix) -> Vec<u8> {
+fn interleave(mix: &Mix) -> Vec<u8> {
     let divisor = mix.0.iter().fold(0, |divisor, &(_, weight)| gcd(divisor, weight)).max(1);
     let weights: Vec<i64> = mix.0.iter().map(|&(_, weight)| i64::from(weight / divisor)).collect();
     let total: i64 = weights.iter().sum();
@@ -237,10 +237,10 @@ mod tests {
 
     #[test]
     fn a_mix_is_kept_exactly_and_spread_evenly() {
-        let round = spread(&Mix(vec![(0, 5), (5, 95)]));
+        let round = interleave(&Mix(vec![(0, 5), (5, 95)]));
         assert_eq!(round.len(), 20);
         assert_eq!(round.iter().filter(|&&priority| priority == 0).count(), 1);
-        assert_eq!(spread(&Mix(vec![(1, 1), (2, 1)])).len(), 2);
+        assert_eq!(interleave(&Mix(vec![(1, 1), (2, 1)])).len(), 2);
     }
 
     #[test]

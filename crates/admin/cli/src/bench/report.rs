@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest time that a histogram records: two hours.
-const LONGEST_US: u64 = 2 * 3_600 * 1_000_000;
+const HISTOGRAM_US_MAX: u64 = 2 * 3_600 * 1_000_000;
 
 /// The summary of a run, which `--output json` writes.
 #[derive(Debug, Serialize)]
@@ -22,10 +22,10 @@ pub(crate) struct Summary {
     /// The number of requests that finished, with any outcome.
     pub(crate) requests: u64,
     pub(crate) ok: u64,
-    pub(crate) refused: Vec<Refused>,
+    pub(crate) refused: Vec<RejectionCount>,
     /// The number of requests that were rejected by design, because they are larger than a limit can ever allow.
     pub(crate) refused_too_large: u64,
-    pub(crate) errors: Vec<Broken>,
+    pub(crate) errors: Vec<FailureCount>,
     pub(crate) aborted: u64,
     pub(crate) peak_in_flight: u64,
     pub(crate) requests_per_sec: f64,
@@ -34,19 +34,19 @@ pub(crate) struct Summary {
     pub(crate) completion_tokens: u64,
     pub(crate) tokens_per_sec: f64,
     /// The time from the request's start to the last byte, for complete responses.
-    pub(crate) latency: Spread,
+    pub(crate) latency: Quantiles,
     /// The time from the request's start to the first byte of the body, for complete responses.
-    pub(crate) first_byte: Spread,
+    pub(crate) first_byte: Quantiles,
     /// The queue time that the gateway reports in `X-Tokligence-Queue-Wait-Ms`.
-    pub(crate) queue_wait: Spread,
+    pub(crate) queue_wait: Quantiles,
     /// The delay with which the generator itself started scheduled requests in an open loop.
-    pub(crate) generator_lag: Spread,
-    pub(crate) priorities: Vec<ByPriority>,
+    pub(crate) generator_lag: Quantiles,
+    pub(crate) priorities: Vec<PriorityStats>,
 }
 
 /// The error responses with the same status and code.
 #[derive(Debug, Serialize)]
-pub(crate) struct Refused {
+pub(crate) struct RejectionCount {
     pub(crate) status: u16,
     pub(crate) code: String,
     pub(crate) count: u64,
@@ -54,14 +54,14 @@ pub(crate) struct Refused {
 
 /// The requests that got no complete response for the same reason.
 #[derive(Debug, Serialize)]
-pub(crate) struct Broken {
+pub(crate) struct FailureCount {
     pub(crate) reason: String,
     pub(crate) count: u64,
 }
 
 /// The quantiles of a duration, in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub(crate) struct Spread {
+pub(crate) struct Quantiles {
     pub(crate) count: u64,
     pub(crate) mean_ms: f64,
     pub(crate) p50_ms: f64,
@@ -72,13 +72,13 @@ pub(crate) struct Spread {
 
 /// The statistics for the requests of one priority.
 #[derive(Debug, Serialize)]
-pub(crate) struct ByPriority {
+pub(crate) struct PriorityStats {
     /// The requested priority. `None` means the key's own priority.
     pub(crate) priority: Option<u8>,
     pub(crate) requests: u64,
     pub(crate) ok: u64,
-    pub(crate) latency: Spread,
-    pub(crate) queue_wait: Spread,
+    pub(crate) latency: Quantiles,
+    pub(crate) queue_wait: Quantiles,
 }
 
 impl Summary {
@@ -90,7 +90,7 @@ impl Summary {
         let ok = count_ok(samples.iter());
         let prompt_tokens = samples.iter().map(|sample| sample.prompt_tokens).sum();
         let completion_tokens = samples.iter().map(|sample| sample.completion_tokens).sum();
-        let (refused, refused_too_large) = refused(samples);
+        let (refused, refused_too_large) = count_rejections(samples);
         let (mode, concurrency) = match plan.pace {
             Pace::Closed { concurrency } => ("closed", Some(concurrency)),
             Pace::Open { per_sec: Some(_) } => ("open", None),
@@ -106,7 +106,7 @@ impl Summary {
             ok,
             refused,
             refused_too_large,
-            errors: broken(samples),
+            errors: count_failures(samples),
             aborted: run.aborted,
             peak_in_flight: run.peak_in_flight,
             requests_per_sec: per_sec(samples.len() as u64),
@@ -115,34 +115,36 @@ impl Summary {
             completion_tokens,
             tokens_per_sec: per_sec(prompt_tokens + completion_tokens),
             latency: latency(samples.iter()),
-            first_byte: spread(complete(samples.iter()).filter_map(|s| Some(s.first_byte?.saturating_sub(s.started)))),
+            first_byte: compute_quantiles(
+                completed_samples(samples.iter()).filter_map(|s| Some(s.first_byte?.saturating_sub(s.started))),
+            ),
             queue_wait: queue_wait(samples.iter()),
             generator_lag: match plan.pace {
-                Pace::Closed { .. } => Spread::default(),
-                Pace::Open { .. } => spread(samples.iter().map(|s| s.started.saturating_sub(s.due))),
+                Pace::Closed { .. } => Quantiles::default(),
+                Pace::Open { .. } => compute_quantiles(samples.iter().map(|s| s.started.saturating_sub(s.due))),
             },
             priorities: priorities(samples),
         }
     }
 }
 
-fn complete<'a>(samples: impl Iterator<Item = &'a Sample>) -> impl Iterator<Item = &'a Sample> {
+fn completed_samples<'a>(samples: impl Iterator<Item = &'a Sample>) -> impl Iterator<Item = &'a Sample> {
     samples.filter(|sample| sample.outcome == Outcome::Ok)
 }
 
 fn count_ok<'a>(samples: impl Iterator<Item = &'a Sample>) -> u64 {
-    complete(samples).count() as u64
+    completed_samples(samples).count() as u64
 }
 
-fn latency<'a>(samples: impl Iterator<Item = &'a Sample>) -> Spread {
-    spread(complete(samples).map(Sample::latency))
+fn latency<'a>(samples: impl Iterator<Item = &'a Sample>) -> Quantiles {
+    compute_quantiles(completed_samples(samples).map(Sample::latency))
 }
 
-fn queue_wait<'a>(samples: impl Iterator<Item = &'a Sample>) -> Spread {
-    spread(samples.filter_map(|s| Duration::try_from_secs_f64(s.queue_wait_ms? / 1_000.0).ok()))
+fn queue_wait<'a>(samples: impl Iterator<Item = &'a Sample>) -> Quantiles {
+    compute_quantiles(samples.filter_map(|s| Duration::try_from_secs_f64(s.queue_wait_ms? / 1_000.0).ok()))
 }
 
-fn refused(samples: &[Sample]) -> (Vec<Refused>, u64) {
+fn count_rejections(samples: &[Sample]) -> (Vec<RejectionCount>, u64) {
     let mut kinds: BTreeMap<(u16, &str), u64> = BTreeMap::new();
     let mut large = 0;
     for sample in samples {
@@ -151,26 +153,27 @@ fn refused(samples: &[Sample]) -> (Vec<Refused>, u64) {
             large += u64::from(*too_large);
         }
     }
-    let kinds = kinds.into_iter().map(|((status, code), count)| Refused { status, code: code.to_owned(), count });
+    let kinds =
+        kinds.into_iter().map(|((status, code), count)| RejectionCount { status, code: code.to_owned(), count });
     (kinds.collect(), large)
 }
 
-fn broken(samples: &[Sample]) -> Vec<Broken> {
+fn count_failures(samples: &[Sample]) -> Vec<FailureCount> {
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
     for sample in samples {
         if let Outcome::Broken(reason) = &sample.outcome {
             *kinds.entry(reason).or_default() += 1;
         }
     }
-    kinds.into_iter().map(|(reason, count)| Broken { reason: reason.to_owned(), count }).collect()
+    kinds.into_iter().map(|(reason, count)| FailureCount { reason: reason.to_owned(), count }).collect()
 }
 
-fn priorities(samples: &[Sample]) -> Vec<ByPriority> {
+fn priorities(samples: &[Sample]) -> Vec<PriorityStats> {
     let mut groups: BTreeMap<Option<u8>, Vec<&Sample>> = BTreeMap::new();
     for sample in samples {
         groups.entry(sample.priority).or_default().push(sample);
     }
-    let by_priority = groups.into_iter().map(|(priority, group)| ByPriority {
+    let by_priority = groups.into_iter().map(|(priority, group)| PriorityStats {
         priority,
         requests: group.len() as u64,
         ok: count_ok(group.iter().copied()),
@@ -180,18 +183,18 @@ fn priorities(samples: &[Sample]) -> Vec<ByPriority> {
     by_priority.collect()
 }
 
-fn spread(times: impl Iterator<Item = Duration>) -> Spread {
-    // Record microseconds with three significant digits. Longer times are clamped to `LONGEST_US`.
-    let histogram = Histogram::<u64>::new_with_bounds(1, LONGEST_US, 3);
+fn compute_quantiles(times: impl Iterator<Item = Duration>) -> Quantiles {
+    // Record microseconds with three significant digits. Longer times are clamped to `HISTOGRAM_US_MAX`.
+    let histogram = Histogram::<u64>::new_with_bounds(1, HISTOGRAM_US_MAX, 3);
     let mut histogram = histogram.expect("the bounds are in order and three significant digits are allowed");
     for time in times {
         histogram.saturating_record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
     if histogram.is_empty() {
-        return Spread::default();
+        return Quantiles::default();
     }
     let at = |quantile: f64| histogram.value_at_quantile(quantile) as f64 / 1_000.0;
-    Spread {
+    Quantiles {
         count: histogram.len(),
         mean_ms: histogram.mean() / 1_000.0,
         p50_ms: at(0.5),
@@ -207,8 +210,8 @@ mod tests {
 
     #[test]
     fn a_distribution_reports_its_quantiles() {
-        let spread = spread((1..=100).map(Duration::from_millis));
+        let spread = compute_quantiles((1..=100).map(Duration::from_millis));
         assert_eq!((spread.count, spread.max_ms.round() as u64, spread.p50_ms.round() as u64), (100, 100, 50));
-        assert_eq!(super::spread(std::iter::empty()), Spread::default());
+        assert_eq!(super::compute_quantiles(std::iter::empty()), Quantiles::default());
     }
 }

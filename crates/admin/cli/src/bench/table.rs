@@ -1,6 +1,6 @@
 //! Renders the summary as tables for a terminal.
 
-use super::report::{Spread, Summary};
+use super::report::{Quantiles, Summary};
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{CellAlignment, Table, TableComponent};
 use store::priority_names;
@@ -68,8 +68,9 @@ fn priorities(summary: &Summary) -> Table {
     let names = ["priority", "requests", "ok", "p50", "p90", "p99", "max", "wait p50", "wait p99", "wait max"];
     let mut table = table(&names);
     for group in &summary.priorities {
-        let name =
-            group.priority.map_or_else(|| "key default".to_owned(), |priority| priority_names::shown(priority.into()));
+        let name = group
+            .priority
+            .map_or_else(|| "key default".to_owned(), |priority| priority_names::display(priority.into()));
         let mut cells = vec![name, group.requests.to_string(), group.ok.to_string()];
         cells.extend(quantiles(&group.latency));
         let wait = &group.queue_wait;
@@ -79,7 +80,7 @@ fn priorities(summary: &Summary) -> Table {
     table
 }
 
-fn quantiles(spread: &Spread) -> [String; 4] {
+fn quantiles(spread: &Quantiles) -> [String; 4] {
     [ms(spread.p50_ms), ms(spread.p90_ms), ms(spread.p99_ms), ms(spread.max_ms)]
 }
 

@@ -2,13 +2,13 @@
 
 use super::args::BenchArgs;
 use super::call::Caller;
-use super::driver::Drive;
+use super::driver::LoadTest;
 use super::plan::Plan;
 use super::report::Summary;
 use clap::Parser;
 use indicatif::ProgressBar;
 use std::sync::Arc;
-use support::{Act, Reply, Script, Upstream};
+use support::{Reply, ReplyAction, Script, Upstream};
 
 #[derive(Parser)]
 struct Cli {
@@ -20,7 +20,7 @@ async fn bench(upstream: &Upstream, args: &[&str]) -> Summary {
     let args = Cli::parse_from([&["bench"], args].concat()).bench;
     let plan = Arc::new(Plan::new(&args).unwrap());
     let caller = Caller::new(&format!("http://{}", upstream.addr()), "key", &args).unwrap();
-    let run = Drive::new(Arc::clone(&plan), caller).run(&ProgressBar::hidden()).await;
+    let run = LoadTest::new(Arc::clone(&plan), caller).run(&ProgressBar::hidden()).await;
     Summary::new(&plan, &run)
 }
 
@@ -29,7 +29,7 @@ async fn a_closed_loop_keeps_its_concurrency_and_its_mix() {
     let upstream = Upstream::start().await;
     upstream.set(Script::from(Reply::default()).first(4, Reply::default().held()));
     let release = async {
-        upstream.in_flight(4).await;
+        upstream.wait_in_flight(4).await;
         upstream.open();
     };
     let args = ["-c", "4", "-n", "40", "--priority-mix", "0:1,5:3", "--max-tokens", "3"];
@@ -47,7 +47,7 @@ async fn a_request_from_a_file_is_sent_unchanged_in_its_dialect() {
     let upstream = Upstream::start().await;
     upstream.set(
         Script::from(Reply { prompt_tokens: Some(7), ..Reply::default() })
-            .first(1, Reply { act: Act::ErrorAfter { chunks: 2 }, ..Reply::default() }),
+            .first(1, Reply { act: ReplyAction::ErrorAfter { chunks: 2 }, ..Reply::default() }),
     );
     let request = r#"{"model":"own", "stream":true,"max_tokens":200,"messages":[{"role":"user","content":"a"}]}"#;
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -78,9 +78,9 @@ async fn keys_from_a_file_are_used_round_robin() {
 async fn rejections_and_interrupted_streams_are_counted_separately() {
     let upstream = Upstream::start().await;
     let large = r#"{"error":{"message":"m","type":"t","code":"request_exceeds_limit"}}"#;
-    let large = Reply { act: Act::Status { status: 400, body: Some(large.to_owned()) }, ..Reply::default() };
+    let large = Reply { act: ReplyAction::Status { status: 400, body: Some(large.to_owned()) }, ..Reply::default() };
     let script = Script::from(Reply::tokens(2));
-    upstream.set(script.first(2, large).first(3, Reply::too_many(1)).first(1, Reply::cut_after(1)));
+    upstream.set(script.first(2, large).first(3, Reply::rate_limited(1)).first(1, Reply::cut_after(1)));
     let summary = bench(&upstream, &["-c", "1", "-n", "10", "--stream"]).await;
     let refused: Vec<_> = summary.refused.iter().map(|r| (r.status, r.code.as_str(), r.count)).collect();
     assert_eq!(refused, [(400, "request_exceeds_limit", 2), (429, "rate_limit_exceeded", 3)]);

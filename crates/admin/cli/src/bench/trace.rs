@@ -12,7 +12,8 @@ use time::PrimitiveDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
-const SECONDS: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
+const TIMESTAMP_FORMAT: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
 
 /// One request of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ fn parse<R: std::io::Read>(mut reader: csv::Reader<R>, limit: Option<usize>) -> 
     let mut first = None;
     for row in reader.deserialize().take(limit.unwrap_or(usize::MAX)) {
         let row: Row = row?;
-        let at = stamp(&row.at).with_context(|| format!("\"{}\" is not a valid timestamp", row.at))?;
+        let at = parse_timestamp(&row.at).with_context(|| format!("\"{}\" is not a valid timestamp", row.at))?;
         let since_first = (at - *first.get_or_insert(at)).try_into().unwrap_or(Duration::ZERO);
         let before = arrivals.last().map_or(Duration::ZERO, |last| last.at);
         arrivals.push(Arrival {
@@ -67,9 +68,9 @@ fn parse<R: std::io::Read>(mut reader: csv::Reader<R>, limit: Option<usize>) -> 
     Ok(arrivals)
 }
 
-fn stamp(text: &str) -> Option<PrimitiveDateTime> {
+fn parse_timestamp(text: &str) -> Option<PrimitiveDateTime> {
     let whole = text.get(..19)?.replace('T', " ");
-    let at = PrimitiveDateTime::parse(&whole, SECONDS).ok()?;
+    let at = PrimitiveDateTime::parse(&whole, TIMESTAMP_FORMAT).ok()?;
     let Some(fraction) = text[19..].strip_prefix('.') else { return Some(at) };
     let digits: String = fraction.chars().take_while(char::is_ascii_digit).take(9).collect();
     let nanos: u64 = format!("{digits:0<9}").parse().ok()?;

@@ -4,21 +4,21 @@ use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::pairs;
-use admin::{KEPT_ROWS, SETTING_FILES};
+use admin::{BACKUP_ROWS_FILE, SETTING_FILES};
 use base::atomic_file::{AtomicFile, Durability};
 use gateway_config::encryption;
-use raft::recovery::NewGroup;
+use raft::recovery::NewCluster;
 use raft::{Backup, Machine, Replica};
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
 
 /// The maximum time that a node can take to build a backup. A million keys take about half a minute.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A summary of a backup's contents.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct BackupSummary {
     file: String,
     bytes: usize,
     cluster_id: String,
@@ -32,8 +32,8 @@ struct Shown {
     is_sealed: bool,
 }
 
-impl Shown {
-    fn of(file: &Path, bytes: &[u8], backup: &Backup) -> Result<Self, Failure> {
+impl BackupSummary {
+    fn from_backup(file: &Path, bytes: &[u8], backup: &Backup) -> Result<Self, Failure> {
         let mut ledger = Replica::new();
         let read = backup.restore_into(&mut ledger);
         read.map_err(|error| Failure::file("verify the backup", file, &error))?;
@@ -47,7 +47,7 @@ impl Shown {
             digest: format!("{:032x}", ledger.digest().1),
             holds: backup.files.keys().cloned().collect(),
             is_sealed: false,
-            lacks: if backup.files.contains_key(KEPT_ROWS) { Vec::new() } else { vec![KEPT_ROWS] },
+            lacks: if backup.files.contains_key(BACKUP_ROWS_FILE) { Vec::new() } else { vec![BACKUP_ROWS_FILE] },
         })
     }
 
@@ -55,7 +55,7 @@ impl Shown {
         let [firewall, target_keys, models] = SETTING_FILES;
         let has = |name: &str| self.holds.iter().any(|held| held == name);
         let with = [
-            (KEPT_ROWS, "users, API keys and prices"),
+            (BACKUP_ROWS_FILE, "users, API keys and prices"),
             (firewall, "guardrails"),
             (target_keys, "provider API keys"),
             (models, "models created at runtime"),
@@ -89,7 +89,7 @@ impl Shown {
 
 /// The displayed summary of a newly created cluster.
 #[derive(Debug, Serialize)]
-pub(super) struct Begun {
+pub(super) struct NewClusterSummary {
     cluster_id: String,
     node_id: u64,
     term: u64,
@@ -97,8 +97,8 @@ pub(super) struct Begun {
     digest: String,
 }
 
-impl From<NewGroup> for Begun {
-    fn from(renewed: NewGroup) -> Self {
+impl From<NewCluster> for NewClusterSummary {
+    fn from(renewed: NewCluster) -> Self {
         let (term, index) = renewed.last;
         let cluster_id = hex(&renewed.cluster_id);
         let digest = format!("{:032x}", renewed.digest);
@@ -106,7 +106,7 @@ impl From<NewGroup> for Begun {
     }
 }
 
-impl Begun {
+impl NewClusterSummary {
     pub(super) fn text(&self) -> String {
         let node = self.node_id;
         let facts = pairs([
@@ -146,7 +146,7 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
     }
     let answer = context
         .client
-        .patient(WRITTEN_WITHIN)
+        .with_min_timeout(BACKUP_TIMEOUT)
         .stream(Call::get(&["cluster", "backup"]).query("whole", Some(true)))
         .await?;
     let cut = |error: reqwest::Error| Failure::Unreachable(format!("The backup download was interrupted: {error}."));
@@ -154,14 +154,14 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
     // Decode the backup before accepting it, because a file that cannot be restored is useless.
     let backup = Backup::decode(&bytes)
         .map_err(|why| Failure::Unhealthy(format!("The gateway returned an invalid backup: {why}.")))?;
-    let shown = Shown { is_sealed: passphrase.is_some(), ..Shown::of(file, &bytes, &backup)? };
+    let shown = BackupSummary { is_sealed: passphrase.is_some(), ..BackupSummary::from_backup(file, &bytes, &backup)? };
     let bytes = match &passphrase {
-        Some(passphrase) => encryption::with_passphrase(passphrase, &bytes),
+        Some(passphrase) => encryption::encrypt_with_passphrase(passphrase, &bytes),
         None => bytes.to_vec(),
     };
     AtomicFile::new(file, Durability::SyncFile)
         .mode(0o600)
         .write(bytes)
         .map_err(|error| Failure::file("write", file, &error))?;
-    context.output.show(&shown, Shown::text)
+    context.output.show(&shown, BackupSummary::text)
 }

@@ -1,6 +1,6 @@
 //! `gateway cluster drain` and `fence`: take a running node or a dead node out of service.
 
-use super::{changed, show, status};
+use super::{apply_change, show, status};
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
@@ -9,18 +9,18 @@ use base::clock;
 use std::time::Duration;
 
 /// The interval between checks of whether a node has released all its capacity.
-const AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn drain(context: &Context, id: u64, undo: bool, wait: Duration) -> Result<(), Failure> {
     let name = id.to_string();
     let path = ["cluster", "members", &name, "drain"];
     if undo {
-        return changed(context, Call::delete(&path)).await;
+        return apply_change(context, Call::delete(&path)).await;
     }
     let mut now: ClusterStatus = context.client.json(Call::put(&path, &serde_json::json!({}))).await?;
     let until = clock::boot() + wait;
     while !is_drained(&now, id) && clock::boot() < until {
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         now = status(context).await?;
     }
     context.output.show(&now, show)?;
@@ -46,5 +46,5 @@ pub(super) async fn fence(context: &Context, id: u64) -> Result<(), Failure> {
          requests have stopped, and do not restart it until it can reach the other nodes"
     );
     context.confirm(&what, &name)?;
-    changed(context, Call::post(&["cluster", "members", &name, "fence"], &serde_json::json!({}))).await
+    apply_change(context, Call::post(&["cluster", "members", &name, "fence"], &serde_json::json!({}))).await
 }

@@ -1,19 +1,19 @@
 //! `gateway cluster recover`: rebuilds a cluster that has permanently lost its quorum from one surviving node's data.
 
-use super::backup::{Begun, hex};
+use super::backup::{NewClusterSummary, hex};
 use crate::Context;
-use crate::failure::{Failure, sentence};
+use crate::failure::{Failure, ensure_period};
 use crate::output::table;
 use config_loader::FileArgs;
 use raft::group::StartError;
-use raft::recovery::{self, DiskContents, Place};
+use raft::recovery::{self, DiskContents, NodeLocation};
 use serde::Serialize;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// The maximum time that a member can take to accept a connection before it counts as gone. Mistaking a distant member for a dead one is
 /// dangerous, so this allows for a DNS lookup and lost packets.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The surviving node's state, and the other members that respond.
 #[derive(Debug, Serialize)]
@@ -38,15 +38,15 @@ struct Member {
 }
 
 /// Returns the location of a node's data, according to its configuration.
-pub(super) fn place(node: &FileArgs) -> Result<Place, Failure> {
+pub(super) fn data_location(node: &FileArgs) -> Result<NodeLocation, Failure> {
     let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
-    Ok(Place::of(&loaded.config.raft))
+    Ok(NodeLocation::from_config(&loaded.config.raft))
 }
 
 /// Fails if a member of the old cluster still responds, because two clusters would then run at the same time.
-pub(super) async fn old_members_are_gone(members: Vec<(u64, String)>) -> Result<(), Failure> {
+pub(super) async fn ensure_old_members_down(members: Vec<(u64, String)>) -> Result<(), Failure> {
     for (id, addr) in members {
-        if answers(&addr).await {
+        if is_reachable(&addr).await {
             return Err(Failure::Conflict(format!(
                 "Node {id} of the old cluster is still running at {addr}. Two clusters would each allow the full \
                  amount of every limit. Permanently stop the node first, or pass `--beside` to continue anyway."
@@ -56,41 +56,41 @@ pub(super) async fn old_members_are_gone(members: Vec<(u64, String)>) -> Result<
     Ok(())
 }
 
-async fn answers(addr: &str) -> bool {
-    matches!(tokio::time::timeout(ANSWERS_WITHIN, TcpStream::connect(addr)).await, Ok(Ok(_)))
+async fn is_reachable(addr: &str) -> bool {
+    matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await, Ok(Ok(_)))
 }
 
 pub(super) async fn recover(context: &Context, node: &FileArgs, apply: bool, beside: bool) -> Result<(), Failure> {
-    let place = place(node)?;
-    let remains = recovery::examine(&place.data_dir).await.map_err(refused)?;
+    let place = data_location(node)?;
+    let remains = recovery::examine(&place.data_dir).await.map_err(to_failure)?;
     let others = remains.members.iter().filter(|(id, ..)| *id != remains.node);
     let others: Vec<_> = others.map(|(id, addr, _)| (*id, addr.clone())).collect();
-    let plan = Plan::of(&place, remains).await;
+    let plan = Plan::build(&place, remains).await;
     if !apply {
         return context.output.show(&plan, Plan::text);
     }
     if !beside {
-        old_members_are_gone(others).await?;
+        ensure_old_members_down(others).await?;
     }
     let name = format!("node {}", plan.node_id);
     context.confirm(
         &format!("This replaces cluster {} and discards any changes that only the lost nodes had", plan.cluster_id),
         &name,
     )?;
-    let renewed = recovery::recover(&place).await.map_err(refused)?;
-    context.output.show(&Begun::from(renewed), Begun::text)
+    let renewed = recovery::recover(&place).await.map_err(to_failure)?;
+    context.output.show(&NewClusterSummary::from(renewed), NewClusterSummary::text)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
-fn refused(error: StartError) -> Failure {
-    Failure::Refused(sentence(&format!("Could not recover the cluster: {error}")))
+fn to_failure(error: StartError) -> Failure {
+    Failure::Refused(ensure_period(&format!("Could not recover the cluster: {error}")))
 }
 
 impl Plan {
-    async fn of(place: &Place, remains: DiskContents) -> Self {
+    async fn build(place: &NodeLocation, remains: DiskContents) -> Self {
         let mut members = Vec::new();
         for (id, addr, votes) in remains.members {
-            let answers = id != remains.node && answers(&addr).await;
+            let answers = id != remains.node && is_reachable(&addr).await;
             members.push(Member { id, addr, role: if votes { "voter" } else { "learner" }, answers });
         }
         let voters = || members.iter().filter(|member| member.role == "voter");

@@ -1,21 +1,21 @@
 //! `gateway cluster restore`: creates a new cluster from a backup, or tests a backup.
 
-use super::backup::{Begun, passphrase};
-use super::recover::old_members_are_gone;
+use super::backup::{NewClusterSummary, passphrase};
+use super::recover::ensure_old_members_down;
 use super::trial_restore;
 use crate::Context;
-use crate::failure::{Failure, sentence};
-use admin::{KEPT_ROWS, SETTING_FILES};
+use crate::failure::{Failure, ensure_period};
+use admin::{BACKUP_ROWS_FILE, SETTING_FILES};
 use base::format::plural;
 use clap::Args;
 use config_loader::FileArgs;
 use gateway_config::encryption;
 use raft::Backup;
-use raft::recovery::{self, NewGroup, Place};
+use raft::recovery::{self, NewCluster, NodeLocation};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use store::db::{Database, NotFilled};
+use store::db::{Database, RestoreError};
 use store::private_file;
 
 #[derive(Debug, Args)]
@@ -42,9 +42,9 @@ pub(crate) struct RestoreArgs {
 
 /// The result of a restore.
 #[derive(Debug, Serialize)]
-struct Restored {
+struct RestoreResult {
     #[serde(flatten)]
-    cluster: Begun,
+    cluster: NewClusterSummary,
     database: Rows,
 }
 
@@ -61,14 +61,14 @@ pub(super) struct Rows {
 impl Rows {
     fn text(&self) -> String {
         match &self.left {
-            None => format!("Restored to the database: {}.", counted(&self.rows)),
-            Some(why) => sentence(&format!("Users, API keys and prices were not restored: {why}")),
+            None => format!("Restored to the database: {}.", format_counts(&self.rows)),
+            Some(why) => ensure_period(&format!("Users, API keys and prices were not restored: {why}")),
         }
     }
 }
 
 /// Formats the numbers of API keys, users, teams and prices.
-pub(super) fn counted(rows: &BTreeMap<String, u64>) -> String {
+pub(super) fn format_counts(rows: &BTreeMap<String, u64>) -> String {
     let shown = [("api_keys", "API key"), ("users", "user"), ("teams", "team"), ("prices", "price")];
     shown.map(|(table, name)| plural(rows.get(table).copied().unwrap_or(0), name)).join(", ")
 }
@@ -81,25 +81,25 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     }
     let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
     encryption::install(&loaded.config.api.seal).map_err(Failure::Usage)?;
-    let place = Place::of(&loaded.config.raft);
+    let place = NodeLocation::from_config(&loaded.config.raft);
     let address = config_loader::database_address(&loaded.config.api, &place.data_dir)
         .map_err(|error| Failure::Usage(error.to_string()))?;
     if only_database {
-        let rows = fill(&backup, &address).await?;
+        let rows = restore_database(&backup, &address).await?;
         return context.output.show(&rows, Rows::text);
     }
     if !beside {
-        old_members_are_gone(backup.members()).await?;
+        ensure_old_members_down(backup.members()).await?;
     }
-    let cluster = Begun::from(put_back(&place, &backup, beside).await?);
-    let database = fill(&backup, &address).await.unwrap_or_else(|why| Rows {
+    let cluster = NewClusterSummary::from(restore_node_data(&place, &backup, beside).await?);
+    let database = restore_database(&backup, &address).await.unwrap_or_else(|why| Rows {
         rows: BTreeMap::new(),
         left: Some(format!(
             "{} To restore them later, run `gateway cluster restore FILE --only-database`.",
-            sentence(&why.to_string())
+            ensure_period(&why.to_string())
         )),
     });
-    context.output.show(&Restored { cluster, database }, |restored| {
+    context.output.show(&RestoreResult { cluster, database }, |restored| {
         format!("{}\n\n{}", restored.database.text(), restored.cluster.text())
     })
 }
@@ -107,13 +107,17 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
 fn read(file: &Path, passphrase: Option<&str>) -> Result<Backup, Failure> {
     let refused = |why: String| Failure::file("read the backup", file, &why);
     let bytes = std::fs::read(file).map_err(|error| refused(error.to_string()))?;
-    let bytes = encryption::without_passphrase(passphrase, bytes).map_err(refused)?;
+    let bytes = encryption::decrypt_with_passphrase(passphrase, bytes).map_err(refused)?;
     Backup::decode(&bytes).map_err(refused)
 }
 
 /// Restores the ledger and the nodes' setting files.
-pub(super) async fn put_back(place: &Place, backup: &Backup, beside: bool) -> Result<NewGroup, Failure> {
-    let refused = |error: String| Failure::Refused(sentence(&format!("Could not restore the backup: {error}")));
+pub(super) async fn restore_node_data(
+    place: &NodeLocation,
+    backup: &Backup,
+    beside: bool,
+) -> Result<NewCluster, Failure> {
+    let refused = |error: String| Failure::Refused(ensure_period(&format!("Could not restore the backup: {error}")));
     let renewed = recovery::restore(place, backup, beside).await.map_err(|error| refused(error.to_string()))?;
     for name in SETTING_FILES {
         if let Some(content) = backup.files.get(name) {
@@ -125,26 +129,26 @@ pub(super) async fn put_back(place: &Place, backup: &Backup, beside: bool) -> Re
 }
 
 /// Restores users, keys and prices into a database that has none.
-pub(super) async fn fill(backup: &Backup, address: &str) -> Result<Rows, Failure> {
-    let Some(rows) = backup.files.get(KEPT_ROWS) else {
+pub(super) async fn restore_database(backup: &Backup, address: &str) -> Result<Rows, Failure> {
+    let Some(rows) = backup.files.get(BACKUP_ROWS_FILE) else {
         return Ok(Rows {
             rows: BTreeMap::new(),
             left: Some("the backup does not include them. Restore a database dump instead".to_owned()),
         });
     };
     let unhealthy = |error: &dyn std::error::Error| {
-        Failure::Unhealthy(sentence(&format!("Could not restore to the database: {error}")))
+        Failure::Unhealthy(ensure_period(&format!("Could not restore to the database: {error}")))
     };
     let database = Database::open(address).await.map_err(|error| unhealthy(&error))?;
     database.prepare().await.map_err(|error| unhealthy(&error))?;
-    let filled = database.fill(rows).await;
+    let filled = database.restore_rows(rows).await;
     database.close().await;
     match filled {
         Ok(rows) => Ok(Rows { rows, left: None }),
-        Err(why @ NotFilled::HasRows(_)) => {
+        Err(why @ RestoreError::HasRows(_)) => {
             Ok(Rows { rows: BTreeMap::new(), left: Some(format!("{why}. The existing data was kept")) })
         }
-        Err(why @ NotFilled::Database(_)) => Err(unhealthy(&why)),
-        Err(why) => Err(Failure::Refused(sentence(&format!("Could not restore to the database: {why}")))),
+        Err(why @ RestoreError::Database(_)) => Err(unhealthy(&why)),
+        Err(why) => Err(Failure::Refused(ensure_period(&format!("Could not restore to the database: {why}")))),
     }
 }

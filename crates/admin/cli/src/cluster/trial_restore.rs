@@ -1,7 +1,7 @@
 //! `gateway cluster restore --try`: starts a temporary node from a backup in a separate directory, queries its
 //! contents, and removes it.
 
-use super::restore::{Rows, counted, fill, put_back};
+use super::restore::{Rows, format_counts, restore_database, restore_node_data};
 use crate::Context;
 use crate::client::{Call, Client, Endpoints};
 use crate::failure::Failure;
@@ -10,7 +10,7 @@ use admin::{ClusterStatus, SETTING_FILES};
 use base::clock;
 use base::format::{duration, plural};
 use raft::Backup;
-use raft::recovery::Place;
+use raft::recovery::NodeLocation;
 use serde::Serialize;
 use serde_json::Value;
 use std::fs::File;
@@ -20,8 +20,8 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 
 /// The maximum time from a node's start until there is a leader. A node with a million keys needs a few seconds.
-const STARTS_WITHIN: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state of a node that was started from a backup.
 #[derive(Debug, Serialize)]
@@ -44,7 +44,8 @@ impl Trial {
             (count, true) => format!("{}, active", plural(count as u64, "rule")),
             (count, false) => format!("{}, NOT active", plural(count as u64, "rule")),
         };
-        let rows = if self.database.rows.is_empty() { "not included".to_owned() } else { counted(&self.database.rows) };
+        let rows =
+            if self.database.rows.is_empty() { "not included".to_owned() } else { format_counts(&self.database.rows) };
         let facts = pairs([
             ("log position", format!("term {}, index {}", self.term, self.index)),
             ("models with limits", self.models.to_string()),
@@ -61,12 +62,13 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
     let began = clock::boot();
     let dir = tempfile::tempdir().map_err(Failure::io)?;
     let node = backup.members().first().map_or(1, |(id, _)| *id);
-    let place = Place { data_dir: dir.path().join("data"), node, addr: "127.0.0.1:0".to_owned() };
-    let renewed = put_back(&place, backup, true).await?;
-    let database = fill(backup, &format!("sqlite:{}", place.data_dir.join("identity.db").display())).await?;
+    let place = NodeLocation { data_dir: dir.path().join("data"), node, addr: "127.0.0.1:0".to_owned() };
+    let renewed = restore_node_data(&place, backup, true).await?;
+    let database =
+        restore_database(backup, &format!("sqlite:{}", place.data_dir.join("identity.db").display())).await?;
     let key = store::identity::Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
     let mut process = start(dir.path(), &place, key.expose()).map_err(Failure::io)?;
-    let client = ready(dir.path(), &place, key.expose(), context.client.timeout(), &mut process).await?;
+    let client = wait_until_leader(dir.path(), &place, key.expose(), context.client.timeout(), &mut process).await?;
     let pools: Vec<Value> = client.pages("pools", || Call::get(&["pools"])).await?;
     let firewall: Value = client.json(Call::get(&["firewall"])).await?;
     let all = |list: &Value| list.as_array().map_or(0, Vec::len);
@@ -76,7 +78,7 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
         index: renewed.last.1,
         models: pools.len(),
         database,
-        firewall_rules: firewall["rules"].as_array().into_iter().flatten().filter(|rule| is_on(rule)).count(),
+        firewall_rules: firewall["rules"].as_array().into_iter().flatten().filter(|rule| is_enabled(rule)).count(),
         firewall_in_force: firewall["nodes"]
             .as_array()
             .is_some_and(|nodes| nodes.iter().all(|node| node["has_rules"] == true)),
@@ -89,12 +91,12 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
 }
 
 /// Returns whether a guardrail rule is enabled for any scope.
-fn is_on(rule: &Value) -> bool {
+fn is_enabled(rule: &Value) -> bool {
     rule["modes"].as_array().is_some_and(|modes| modes.iter().any(|of| of["mode"] != "disabled"))
 }
 
 /// Starts the node with an ordinary `gatewayd serve`, without any models, providers or webhooks.
-fn start(dir: &Path, place: &Place, key: &str) -> std::io::Result<Child> {
+fn start(dir: &Path, place: &NodeLocation, key: &str) -> std::io::Result<Child> {
     let config = dir.join("gateway.toml");
     let data = place.data_dir.display();
     let id = place.node;
@@ -120,9 +122,9 @@ fn daemon() -> PathBuf {
 }
 
 /// Waits until the node is the leader, and returns a client for it.
-async fn ready(
+async fn wait_until_leader(
     dir: &Path,
-    place: &Place,
+    place: &NodeLocation,
     key: &str,
     timeout: Duration,
     process: &mut Child,
@@ -149,9 +151,9 @@ async fn ready(
                 return Ok(client);
             }
         }
-        if (clock::boot() - began) > STARTS_WITHIN {
+        if (clock::boot() - began) > STARTUP_TIMEOUT {
             return Err(ended("did not become the leader in time"));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

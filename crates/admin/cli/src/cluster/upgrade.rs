@@ -11,8 +11,8 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UpgradeCommand {
-    /// Show each node's version and the highest feature level that it supports. Also shows the cluster's current
-    /// feature level, which determines the features that are enabled.
+    /// Show each node's version and the cluster's feature level (a number that determines which features are enabled).
+    /// Also shows the highest feature level that each node supports.
     Status,
     /// Finalize an upgrade by enabling the new features that all nodes support. This cannot be undone. Afterward, nodes
     /// that run an older version cannot join the cluster.

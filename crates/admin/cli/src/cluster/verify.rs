@@ -9,18 +9,18 @@ use admin::{ClusterNode, ClusterStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The number of attempts, `AGAIN` apart, to get digests that were all taken at the same index.
-const TRIES: usize = 50;
-const AGAIN: Duration = Duration::from_millis(100);
+/// The number of attempts, `RETRY_DELAY` apart, to get digests that were all taken at the same index.
+const ATTEMPTS_MAX: usize = 50;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) async fn verify(context: &Context) -> Result<(), Failure> {
-    let mut status = thorough(context).await?;
-    for _ in 0..TRIES {
+    let mut status = fetch_verified_status(context).await?;
+    for _ in 0..ATTEMPTS_MAX {
         if is_comparable(&status.nodes) {
             break;
         }
-        tokio::time::sleep(AGAIN).await;
-        status = thorough(context).await?;
+        tokio::time::sleep(RETRY_DELAY).await;
+        status = fetch_verified_status(context).await?;
     }
     context.output.show(&status, |status| digests(&status.nodes))?;
     if let Some(why) = difference(&status.nodes) {
@@ -30,7 +30,7 @@ pub(super) async fn verify(context: &Context) -> Result<(), Failure> {
 }
 
 /// Returns the cluster status after every node has checked each row of its ledger.
-async fn thorough(context: &Context) -> Result<ClusterStatus, Failure> {
+async fn fetch_verified_status(context: &Context) -> Result<ClusterStatus, Failure> {
     context.client.json(Call::get(&["cluster"]).query("thorough", Some(true))).await
 }
 
@@ -43,11 +43,11 @@ fn is_comparable(nodes: &[ClusterNode]) -> bool {
 
 /// Describes any inconsistency, the affected nodes and the fix.
 fn difference(nodes: &[ClusterNode]) -> Option<String> {
-    const REPLACE: &str = "fence it, remove it from the cluster, and add a new node";
+    const REPLACE_ADVICE: &str = "fence it, remove it from the cluster, and add a new node";
     let damaged: Vec<String> = nodes.iter().filter(|node| node.damaged).map(|node| node.id.to_string()).collect();
     if !damaged.is_empty() {
         let who = damaged.join(", node ");
-        return Some(format!("The cluster state on node {who} is corrupt. Stop the node, {REPLACE}."));
+        return Some(format!("The cluster state on node {who} is corrupt. Stop the node, {REPLACE_ADVICE}."));
     }
     if !is_comparable(nodes) {
         return Some(
@@ -73,7 +73,7 @@ fn difference(nodes: &[ClusterNode]) -> Option<String> {
     let others = others.collect::<Vec<_>>().join(", node ");
     Some(format!(
         "The cluster state on node {others} differs from the majority. The node will stop automatically. \
-         Then {REPLACE}."
+         Then {REPLACE_ADVICE}."
     ))
 }
 

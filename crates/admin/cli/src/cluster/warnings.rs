@@ -4,19 +4,19 @@ use admin::ClusterNode;
 
 /// The clock offset above which a node is unhealthy. Receivers of signed messages, including `quotas.alert_url`,
 /// commonly reject messages that are five minutes old.
-const FAR_OFF_MS: u64 = 300_000;
+const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 
 /// Returns whether a node's clock offset is large enough to affect other systems.
-pub(super) fn is_far_off(node: &ClusterNode) -> bool {
-    node.clock_ahead_ms.is_some_and(|ahead| ahead.unsigned_abs() > FAR_OFF_MS)
+pub(super) fn has_large_clock_skew(node: &ClusterNode) -> bool {
+    node.clock_ahead_ms.is_some_and(|ahead| ahead.unsigned_abs() > CLOCK_SKEW_MS_MAX)
 }
 
 /// Returns one line per warning, or an empty string if there are none.
 pub(in super::super) fn notes(nodes: &[ClusterNode]) -> String {
-    nodes.iter().flat_map(of_node).collect::<Vec<_>>().join("\n")
+    nodes.iter().flat_map(node_warnings).collect::<Vec<_>>().join("\n")
 }
 
-fn of_node(node: &ClusterNode) -> Vec<String> {
+fn node_warnings(node: &ClusterNode) -> Vec<String> {
     let warns = |kind: &str| node.warnings.iter().any(|warning| warning == kind);
     let ends = node.certificate_ends.as_deref().unwrap_or_default();
     let day = ends.split('T').next().unwrap_or_default();
@@ -70,6 +70,6 @@ mod tests {
             "Node 2: its certificate or CA certificate expires on 2027-01-04. Renew it.\n\
              Node 2: its clock is 2 days behind. Synchronize it with NTP."
         );
-        assert!(is_far_off(&worse) && !is_far_off(&well));
+        assert!(has_large_clock_skew(&worse) && !has_large_clock_skew(&well));
     }
 }

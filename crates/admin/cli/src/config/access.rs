@@ -3,7 +3,7 @@
 //! Unlike a limit, an access setting that a file omits keeps its value. Files from earlier releases lack these settings, and applying
 //! one must not lift a restriction. A file clears a setting with its empty value, such as `regions = []`.
 
-use super::sections::Part;
+use super::sections::ConfigSection;
 use serde_json::{Map, Value, json};
 
 type Table = Map<String, Value>;
@@ -22,18 +22,18 @@ enum Type {
 }
 
 /// Each setting's name in the admin API, its type, and the sections that have it. One row adds a setting to export, diff and apply.
-const SETTINGS: &[(&str, Type, &[Part])] = &[
-    ("regions", Type::List, &[Part::Teams]),
-    ("member_models", Type::List, &[Part::Teams]),
-    ("member_priority", Type::Level, &[Part::Teams]),
-    ("member_profile", Type::Text, &[Part::Teams]),
-    ("member_keys", Type::Count, &[Part::Teams]),
-    ("allowed_ips", Type::List, &[Part::Keys, Part::Teams, Part::Profiles]),
-    ("tag", Type::Text, &[Part::Teams]),
+const SETTINGS: &[(&str, Type, &[ConfigSection])] = &[
+    ("regions", Type::List, &[ConfigSection::Teams]),
+    ("member_models", Type::List, &[ConfigSection::Teams]),
+    ("member_priority", Type::Level, &[ConfigSection::Teams]),
+    ("member_profile", Type::Text, &[ConfigSection::Teams]),
+    ("member_keys", Type::Count, &[ConfigSection::Teams]),
+    ("allowed_ips", Type::List, &[ConfigSection::Keys, ConfigSection::Teams, ConfigSection::Profiles]),
+    ("tag", Type::Text, &[ConfigSection::Teams]),
 ];
 
 /// Returns the name and the empty value of each access setting of a section.
-fn settings(part: Part) -> impl Iterator<Item = (&'static str, Value)> {
+fn settings(part: ConfigSection) -> impl Iterator<Item = (&'static str, Value)> {
     SETTINGS.iter().filter(move |(.., parts)| parts.contains(&part)).map(|(name, kind, _)| {
         let empty = match kind {
             Type::List => json!([]),
@@ -45,20 +45,20 @@ fn settings(part: Part) -> impl Iterator<Item = (&'static str, Value)> {
 }
 
 /// Returns the access settings that have a value in a row of the admin API.
-pub(super) fn from_row(part: Part, row: &Value) -> Table {
+pub(super) fn from_row(part: ConfigSection, row: &Value) -> Table {
     let set = settings(part).filter(|(name, empty)| !row[*name].is_null() && row[*name] != *empty);
     set.map(|(name, _)| (name.to_owned(), row[name].clone())).collect()
 }
 
 /// Adds the empty value of each unset setting, so that a later `config diff` notices when one is set.
-pub(super) fn add_empty_values(part: Part, table: &mut Table) {
+pub(super) fn add_empty_values(part: ConfigSection, table: &mut Table) {
     for (name, empty) in settings(part) {
         table.entry(name).or_insert(empty);
     }
 }
 
 /// Returns the entry that results from applying `wanted`: omitted settings keep their `current` value, and empty ones are unset.
-pub(super) fn resolve(part: Part, wanted: &Table, current: Option<&Table>) -> Table {
+pub(super) fn resolve(part: ConfigSection, wanted: &Table, current: Option<&Table>) -> Table {
     let mut resolved = wanted.clone();
     for (name, empty) in settings(part) {
         match wanted.get(name).or_else(|| current?.get(name)) {

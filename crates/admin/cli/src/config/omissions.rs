@@ -36,7 +36,7 @@ pub(super) fn comments(config: &Value) -> String {
 pub(super) fn limits_in_effect(pools: &Value) -> Value {
     let pools: Vec<PoolView> = serde_json::from_value(pools["pools"].clone()).unwrap_or_default();
     let limits = pools.iter().flat_map(|pool| {
-        let described = pool.described_limits().into_iter();
+        let described = pool.describe_limits().into_iter();
         described.map(
             |[limit, value, source]| json!({ "model": pool.model, "limit": limit, "value": value, "source": source }),
         )

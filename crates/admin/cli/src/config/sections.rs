@@ -13,7 +13,7 @@ use store::identity::LIMITS;
 
 /// A section of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum ConfigSection {
     Profiles,
     Teams,
     Users,
@@ -33,13 +33,13 @@ pub(super) type Entries = BTreeMap<String, Map<String, Value>>;
 /// A change to one entry. A `before` or `after` value of `None` means that the entry does not exist.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
-    pub(super) part: Part,
+    pub(super) part: ConfigSection,
     pub(super) name: String,
     pub(super) before: Option<Map<String, Value>>,
     pub(super) after: Option<Map<String, Value>>,
 }
 
-impl Part {
+impl ConfigSection {
     /// All sections, in dependency order.
     pub(super) const ALL: [Self; 8] = [
         Self::Profiles,
@@ -70,7 +70,7 @@ impl Part {
     ///
     /// Omitted users, teams and keys are kept because they consist of more than limits. Omitted prices are kept because
     /// they have a history.
-    fn is_whole(self) -> bool {
+    fn prunes_omitted(self) -> bool {
         matches!(self, Self::Profiles | Self::TimeRules | Self::Firewall)
     }
 
@@ -79,7 +79,7 @@ impl Part {
     }
 
     /// Fetches the section's current entries, omitting entries with no settings.
-    pub(super) async fn now(self, client: &Client) -> Result<Entries, Failure> {
+    pub(super) async fn fetch_current(self, client: &Client) -> Result<Entries, Failure> {
         let mut entries = Entries::new();
         if self == Self::BuiltinPrices {
             // A new installation has them enabled, so only other states need an entry.
@@ -90,7 +90,7 @@ impl Part {
             return Ok(entries);
         }
         let has_people = matches!(self, Self::Teams | Self::Users | Self::Keys);
-        let profiles = if has_people { Box::pin(Self::Profiles.now(client)).await? } else { Entries::new() };
+        let profiles = if has_people { Box::pin(Self::Profiles.fetch_current(client)).await? } else { Entries::new() };
         let extras: Value = if has_people { client.json(Call::get(&["extras"])).await? } else { Value::Null };
         let mut after: Option<String> = None;
         loop {
@@ -192,7 +192,7 @@ impl Part {
             before: before.cloned(),
             after: after.cloned(),
         };
-        let gone = now.iter().filter(|(name, _)| self.is_whole() && !wanted.contains_key(*name));
+        let gone = now.iter().filter(|(name, _)| self.prunes_omitted() && !wanted.contains_key(*name));
         let gone = gone.map(|(name, before)| change(name, Some(before), None));
         let resolved = wanted.iter().map(|(name, after)| (name, access::resolve(self, after, now.get(name))));
         let set = resolved.filter(|(name, after)| {
@@ -229,27 +229,29 @@ fn without_extras(row: &Value, extras: &Value) -> Value {
 
 impl Change {
     /// Returns whether this change deletes a profile. The profile must no longer be in use by then.
-    pub(super) fn ends_profile(&self) -> bool {
-        self.part == Part::Profiles && self.after.is_none()
+    pub(super) fn deletes_profile(&self) -> bool {
+        self.part == ConfigSection::Profiles && self.after.is_none()
     }
 
     /// Returns the inverse of this change.
-    pub(super) fn undone(self) -> Self {
+    pub(super) fn invert(self) -> Self {
         Self { before: self.after, after: self.before, ..self }
     }
 
     /// Applies this change.
-    pub(super) async fn make(&self, client: &Client) -> Result<(), Failure> {
+    pub(super) async fn apply(&self, client: &Client) -> Result<(), Failure> {
         let route = self.part.route();
         let name = self.name.as_str();
         match self.part {
-            Part::Profiles if self.after.is_none() => {
+            ConfigSection::Profiles if self.after.is_none() => {
                 _ = client.json::<Value>(Call::delete(&[route, name])).await?;
             }
-            Part::Profiles | Part::Teams | Part::Users | Part::Keys => {
+            ConfigSection::Profiles | ConfigSection::Teams | ConfigSection::Users | ConfigSection::Keys => {
                 let mut body = self.after.clone().unwrap_or_default();
                 let given = match body.get("profile").and_then(Value::as_str) {
-                    Some(profile) => Part::Profiles.now(client).await?.remove(profile).unwrap_or_default(),
+                    Some(profile) => {
+                        ConfigSection::Profiles.fetch_current(client).await?.remove(profile).unwrap_or_default()
+                    }
                     None => Map::new(),
                 };
                 for (field, value) in self
@@ -268,30 +270,30 @@ impl Change {
                 }
                 let path = [route, name];
                 let call = match self.part {
-                    Part::Profiles => Call::put(&path, &body),
+                    ConfigSection::Profiles => Call::put(&path, &body),
                     _ => Call::patch(&path, &body),
                 };
                 client.json::<Value>(call).await?;
             }
-            Part::Prices | Part::TimeRules => match &self.after {
+            ConfigSection::Prices | ConfigSection::TimeRules => match &self.after {
                 Some(table) => _ = client.json::<Value>(Call::put(&[route, name], table)).await?,
                 None => _ = client.json::<Value>(Call::delete(&[route, name])).await?,
             },
-            Part::BuiltinPrices if name != BUILTIN_ENTRY => {
+            ConfigSection::BuiltinPrices if name != BUILTIN_ENTRY => {
                 return Err(Failure::Usage(format!(
                     "Unknown section `builtin_prices.{name}`. Rename it to `builtin_prices.{BUILTIN_ENTRY}`."
                 )));
             }
-            Part::BuiltinPrices => {
+            ConfigSection::BuiltinPrices => {
                 let setting = self.after.clone().map_or_else(|| json!({ "enabled": true }), Value::Object);
                 client.json::<Value>(Call::put(&["builtin-prices"], &setting)).await?;
             }
-            Part::Firewall => self.screen(client).await?,
+            ConfigSection::Firewall => self.apply_firewall_rule(client).await?,
         }
         Ok(())
     }
 
-    async fn screen(&self, client: &Client) -> Result<(), Failure> {
+    async fn apply_firewall_rule(&self, client: &Client) -> Result<(), Failure> {
         let path = ["firewall", "rules", self.name.as_str()];
         let Some(table) = &self.after else {
             client.json::<Value>(Call::delete(&path)).await?;
@@ -347,26 +349,29 @@ mod tests {
     fn unlisted_users_are_kept_and_unlisted_rules_are_removed() {
         let now = entries(json!({ "a": { "rps": 5 }, "b": { "rps": 6 } }));
         let wanted = entries(json!({ "a": { "rps": 7 }, "c": { "rps": 1 } }));
-        let changed = |part: Part| {
+        let changed = |part: ConfigSection| {
             let changes = part.changes(&now, Some(&wanted));
             changes.into_iter().map(|change| (change.name, change.after.is_some())).collect::<Vec<_>>()
         };
         let named = |all: &[(&str, bool)]| all.iter().map(|(name, is)| ((*name).to_owned(), *is)).collect::<Vec<_>>();
-        assert_eq!(changed(Part::Teams), named(&[("a", true), ("c", true)]));
-        assert_eq!(changed(Part::TimeRules), named(&[("b", false), ("a", true), ("c", true)]));
-        assert!(Part::TimeRules.changes(&now, None).is_empty(), "a file without the section says nothing of it");
+        assert_eq!(changed(ConfigSection::Teams), named(&[("a", true), ("c", true)]));
+        assert_eq!(changed(ConfigSection::TimeRules), named(&[("b", false), ("a", true), ("c", true)]));
+        assert!(
+            ConfigSection::TimeRules.changes(&now, None).is_empty(),
+            "a file without the section says nothing of it"
+        );
     }
 
     #[test]
     fn unset_values_are_not_exported() {
         let row = json!({ "name": "search", "rps": 5, "rpm": 0, "soft_quotas": [], "time_zone": null, "id": "1" });
-        assert_eq!(Value::Object(Part::Teams.table(&row)), json!({ "rps": 5 }));
+        assert_eq!(Value::Object(ConfigSection::Teams.table(&row)), json!({ "rps": 5 }));
         let off = json!({ "name": "email", "kind": "built_in", "looks_at": "both", "near": [], "allow": [],
             "modes": [{ "for": "cluster", "mode": "disabled" }] });
-        assert!(Part::Firewall.table(&off).is_empty());
+        assert!(ConfigSection::Firewall.table(&off).is_empty());
         let on = json!({ "name": "email", "kind": "built_in", "looks_at": "requests", "near": [], "allow": ["a@b.de"],
             "modes": [{ "for": "cluster", "mode": "redact" }, { "for": "model:m", "mode": "disabled" }] });
         let expected = json!({ "modes": { "cluster": "redact", "model:m": "disabled" }, "looks_at": "requests", "allow": ["a@b.de"] });
-        assert_eq!(Value::Object(Part::Firewall.table(&on)), expected);
+        assert_eq!(Value::Object(ConfigSection::Firewall.table(&on)), expected);
     }
 }

@@ -1,7 +1,7 @@
 //! Formats guardrail rules, matches and statistics for users, along with next steps.
 
 use super::super::output::{cell, table};
-use super::set::ALL;
+use super::set::ALL_RULES;
 use serde_json::Value;
 
 fn items(value: &Value) -> &[Value] {
@@ -9,7 +9,7 @@ fn items(value: &Value) -> &[Value] {
 }
 
 /// Formats the scope that a mode applies to, by name if it has one.
-fn whose(mode: &Value) -> String {
+fn scope_label(mode: &Value) -> String {
     let scope = mode["for"].as_str().unwrap_or_default();
     match (scope.split_once(':'), mode["name"].as_str()) {
         (Some((kind, _)), Some(name)) => format!("{kind} {name}"),
@@ -18,15 +18,16 @@ fn whose(mode: &Value) -> String {
     }
 }
 
-fn mode_of(mode: &Value) -> &str {
+fn mode_name(mode: &Value) -> &str {
     mode["mode"].as_str().unwrap_or_default()
 }
 
 /// Formats a rule's modes, e.g. `monitor, redact for team research`.
 fn modes(rule: &Value) -> String {
     let modes = items(&rule["modes"]);
-    let (everybody, others) = modes.split_first().map_or(("disabled", &[][..]), |(first, rest)| (mode_of(first), rest));
-    let others = others.iter().map(|mode| format!("{} for {}", mode_of(mode), whose(mode)));
+    let (everybody, others) =
+        modes.split_first().map_or(("disabled", &[][..]), |(first, rest)| (mode_name(first), rest));
+    let others = others.iter().map(|mode| format!("{} for {}", mode_name(mode), scope_label(mode)));
     std::iter::once(everybody.to_owned()).chain(others).collect::<Vec<_>>().join(", ")
 }
 
@@ -34,12 +35,12 @@ fn modes(rule: &Value) -> String {
 fn exceptions(rule: &Value) -> String {
     let all = items(&rule["allow"]);
     let of_all = (!all.is_empty()).then(|| cell(&rule["allow"]));
-    let others = items(&rule["allow_for"]).iter().map(|of| format!("{} for {}", cell(&of["allow"]), whose(of)));
+    let others = items(&rule["allow_for"]).iter().map(|of| format!("{} for {}", cell(&of["allow"]), scope_label(of)));
     let all: Vec<String> = of_all.into_iter().chain(others).collect();
     if all.is_empty() { "-".to_owned() } else { all.join("; ") }
 }
 
-pub(super) fn listed(rules: &Value) -> String {
+pub(super) fn render_list(rules: &Value) -> String {
     let rows = items(&rules["rules"]).iter().map(|rule| {
         let near = items(&rule["near"]);
         let near = if near.is_empty() { String::new() } else { format!(", near {}", cell(&rule["near"])) };
@@ -53,13 +54,13 @@ pub(super) fn listed(rules: &Value) -> String {
              any requests."
                 .to_owned()
         }
-        _ => format!("\n\n{}", whole(rules)),
+        _ => format!("\n\n{}", render_global_settings(rules)),
     };
     rows + &next
 }
 
 /// Formats the settings that apply to all rules, and the nodes on which the rules are active.
-fn whole(rules: &Value) -> String {
+fn render_global_settings(rules: &Value) -> String {
     let mut lines = vec![nodes(rules)];
     if let Some(unreadable) = rules["unreadable"].as_str() {
         let becomes = if unreadable == "pass" { "allowed" } else { "rejected" };
@@ -68,7 +69,7 @@ fn whole(rules: &Value) -> String {
     if !items(&rules["trusted_tools"]).is_empty() {
         lines.push(format!("Trusted tools: {}", cell(&rules["trusted_tools"])));
     }
-    let agents: Vec<String> = items(&rules["coding_agents"]).iter().map(whose).collect();
+    let agents: Vec<String> = items(&rules["coding_agents"]).iter().map(scope_label).collect();
     if !agents.is_empty() {
         lines.push(format!(
             "Coding agents: {}. Model output for them is not redacted, and all of their tools are trusted. Rules in \
@@ -76,12 +77,12 @@ fn whole(rules: &Value) -> String {
             agents.join(", ")
         ));
     }
-    lines.extend(items(&rules["rules"]).iter().filter_map(cost_of_names));
+    lines.extend(items(&rules["rules"]).iter().filter_map(name_service_overhead));
     lines.join("\n")
 }
 
 /// Describes the latency and the scan limit of a rule that calls `tokligence-names`.
-fn cost_of_names(rule: &Value) -> Option<String> {
+fn name_service_overhead(rule: &Value) -> Option<String> {
     let name = cell(&rule["name"]);
     let service = &rule["service"];
     let reads = rule.get("reads")?;
@@ -123,14 +124,16 @@ fn nodes(rules: &Value) -> String {
 }
 
 /// Formats the rules in effect after a change, and the next steps.
-pub(super) fn set(name: &str, rules: &Value) -> String {
+pub(super) fn render_update(name: &str, rules: &Value) -> String {
     let shown = items(&rules["rules"]);
     let mut lines: Vec<String> = match name {
-        ALL => vec![table(&["RULE", "MODE"], shown.iter().map(|rule| [cell(&rule["name"]), modes(rule)]))],
+        ALL_RULES => vec![table(&["RULE", "MODE"], shown.iter().map(|rule| [cell(&rule["name"]), modes(rule)]))],
         _ => shown.iter().map(|rule| format!("{name}: {} ({})", modes(rule), description(rule))).collect(),
     };
     lines.push(nodes(rules));
-    lines.extend(shown.iter().filter(|rule| name != ALL || modes(rule) != "disabled").filter_map(cost_of_names));
+    lines.extend(
+        shown.iter().filter(|rule| name != ALL_RULES || modes(rule) != "disabled").filter_map(name_service_overhead),
+    );
     let is_outside = |rule: &Value| !rule["service"].is_null() && rule["looks_at"] != "requests";
     if shown.iter().any(is_outside) {
         lines.push(
@@ -139,8 +142,8 @@ pub(super) fn set(name: &str, rules: &Value) -> String {
                 .to_owned(),
         );
     }
-    let all = || shown.iter().flat_map(|rule| items(&rule["modes"])).map(mode_of);
-    let word = store::format::word(name);
+    let all = || shown.iter().flat_map(|rule| items(&rule["modes"])).map(mode_name);
+    let word = store::format::shell_quote(name);
     let next = if all().any(|mode| ["redact", "enforce"].contains(&mode)) {
         "Run `gateway guardrail test TEXT` to try the rules, or `gateway guardrail stats` to see matches.".to_owned()
     } else if all().any(|mode| mode == "monitor") {
@@ -155,21 +158,21 @@ pub(super) fn set(name: &str, rules: &Value) -> String {
     lines.join("\n")
 }
 
-pub(super) fn removed(name: &str, left: &Value) -> String {
-    let stays = name != ALL && !items(&left["rules"]).is_empty();
+pub(super) fn render_removal(name: &str, left: &Value) -> String {
+    let stays = name != ALL_RULES && !items(&left["rules"]).is_empty();
     let done = match stays {
         true => format!("Reset built-in rule \"{name}\" to its default (disabled)."),
-        false if name == ALL => "Deleted all custom rules and disabled the built-in ones.".to_owned(),
+        false if name == ALL_RULES => "Deleted all custom rules and disabled the built-in ones.".to_owned(),
         false => format!("Deleted rule \"{name}\"."),
     };
     format!("{done}\n{}", nodes(left))
 }
 
 pub(super) fn settings(rules: &Value) -> String {
-    whole(rules)
+    render_global_settings(rules)
 }
 
-pub(super) fn found(trial: &Value) -> String {
+pub(super) fn render_matches(trial: &Value) -> String {
     let found = items(&trial["found"]);
     let mut lines = Vec::new();
     if found.is_empty() {
@@ -244,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_change_shows_what_is_active_where_and_the_next_step() {
-        let text = set("email", &rules("monitor"));
+        let text = render_update("email", &rules("monitor"));
         assert!(text.starts_with(
             "email: monitor, monitor for team research (e-mail address)\nActive on 1 of 2 nodes.\nNode 2: it does not"
         ));
@@ -254,13 +257,13 @@ mod tests {
             ),
             "{text}"
         );
-        assert!(set("email", &rules("disabled")).ends_with("run `gateway guardrail set email monitor`."));
+        assert!(render_update("email", &rules("disabled")).ends_with("run `gateway guardrail set email monitor`."));
         let mut outside = rules("enforce");
-        assert!(!set("email", &outside).contains("chunks"));
+        assert!(!render_update("email", &outside).contains("chunks"));
         outside["rules"][0]["service"] = json!({ "url": "http://127.0.0.1:5002" });
-        assert!(set("email", &outside).contains("Streaming responses will arrive in chunks"));
+        assert!(render_update("email", &outside).contains("Streaming responses will arrive in chunks"));
         outside["rules"][0]["looks_at"] = json!("requests");
-        assert!(!set("email", &outside).contains("chunks"));
+        assert!(!render_update("email", &outside).contains("chunks"));
     }
 
     #[test]
@@ -276,7 +279,7 @@ mod tests {
     #[test]
     fn a_trial_shows_match_positions_and_the_text_sent_to_the_model() {
         let trial = json!({ "found": [{ "rule": "email", "mode": "redact", "begin": 3, "end": 9 }], "text": "to <EMAIL_0a1b2c>", "refused_by": null });
-        let text = found(&trial);
+        let text = render_matches(&trial);
         let rows = "RULE   MODE    POSITION\nemail  redact  3-9";
         assert_eq!(text, format!("{rows}\n\nThe model would receive:\nto <EMAIL_0a1b2c>"));
     }

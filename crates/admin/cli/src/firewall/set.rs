@@ -11,13 +11,13 @@ use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
 /// The name that stands for all rules.
-pub(super) const ALL: &str = "all";
+pub(super) const ALL_RULES: &str = "all";
 
 /// The maximum number of attempts for a change that conflicts with concurrent changes.
-const TRIES: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
-const DETECTION: &str = "Detection options";
-const SERVICES: &str = "External guardrail services";
+const DETECTION_HEADING: &str = "Detection options";
+const SERVICES_HEADING: &str = "External guardrail services";
 const SERVICE_OPTIONS: &str = "External service options";
 
 #[derive(Debug, Args)]
@@ -32,42 +32,42 @@ pub(in super::super) struct SetArgs {
     #[command(flatten)]
     scope: Scope,
     /// Match the words or phrases in this file, one per line.
-    #[arg(long, value_name = "FILE", help_heading = DETECTION)]
+    #[arg(long, value_name = "FILE", help_heading = DETECTION_HEADING)]
     words: Option<PathBuf>,
     /// Match this regular expression.
-    #[arg(long, help_heading = DETECTION)]
+    #[arg(long, help_heading = DETECTION_HEADING)]
     pattern: Option<String>,
     /// Maximum length in bytes of the text that --pattern can match. The gateway may buffer up to this many bytes of a
     /// streaming response.
-    #[arg(long, value_name = "BYTES", help_heading = DETECTION)]
+    #[arg(long, value_name = "BYTES", help_heading = DETECTION_HEADING)]
     longest: Option<u64>,
-    /// Use a service that implements LiteLLM's generic guardrail API.
-    #[arg(long, value_name = "URL", help_heading = SERVICES)]
+    /// Use an external guardrail service that implements LiteLLM's generic guardrail API.
+    #[arg(long, value_name = "URL", help_heading = SERVICES_HEADING)]
     guardrail: Option<String>,
-    /// Use the Presidio analyzer at this URL.
-    #[arg(long, value_name = "URL", help_heading = SERVICES)]
+    /// Use the Presidio analyzer (a PII detection service) at this URL.
+    #[arg(long, value_name = "URL", help_heading = SERVICES_HEADING)]
     presidio: Option<String>,
     /// Use `tokligence-names`, the gateway's named-entity recognition (NER) service, to detect names, places,
     /// addresses, birth dates and document numbers.
-    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "http://127.0.0.1:5002", help_heading = SERVICES)]
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "http://127.0.0.1:5002", help_heading = SERVICES_HEADING)]
     names: Option<String>,
-    /// Use Azure Prompt Shields. Pass the endpoint URL of your Content Safety resource.
-    #[arg(long, value_name = "URL", help_heading = SERVICES)]
+    /// Use Azure Prompt Shields to detect prompt injection. Pass the endpoint URL of your Content Safety resource.
+    #[arg(long, value_name = "URL", help_heading = SERVICES_HEADING)]
     prompt_shields: Option<String>,
     /// Use the Amazon Bedrock guardrail with this ARN.
-    #[arg(long, value_name = "ARN", help_heading = SERVICES)]
+    #[arg(long, value_name = "ARN", help_heading = SERVICES_HEADING)]
     bedrock_guardrail: Option<String>,
     /// Use the OpenAI moderation API.
-    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = SERVICES)]
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = SERVICES_HEADING)]
     openai_moderation: Option<String>,
     /// Version of the Bedrock guardrail [default: DRAFT].
     #[arg(long, value_name = "VERSION", help_heading = SERVICE_OPTIONS)]
     guardrail_version: Option<String>,
-    /// Custom URL for the service, e.g. a private Bedrock endpoint.
+    /// Custom URL for the external guardrail service, e.g. a private Bedrock endpoint.
     #[arg(long, value_name = "URL", help_heading = SERVICE_OPTIONS)]
     service_url: Option<String>,
-    /// Maximum number of characters that the name detection service (--names) scans per request. Lines that it already
-    /// scanned in earlier requests do not count toward this limit. Defaults to 150,000.
+    /// Maximum number of characters that the name detection service (--names) scans per request. Lines that were
+    /// already scanned in earlier requests do not count toward this limit. Defaults to 150,000.
     #[arg(long, value_name = "CHARACTERS", help_heading = SERVICE_OPTIONS)]
     new_characters: Option<u64>,
     /// What to do when a request exceeds the --new-characters limit. `refuse` (the default) rejects the request. `pass`
@@ -83,29 +83,30 @@ pub(in super::super) struct SetArgs {
     /// Minimum confidence score required for a match, as a percentage. Applies to --presidio and --names.
     #[arg(long, value_name = "PERCENT", help_heading = SERVICE_OPTIONS)]
     score: Option<u64>,
-    /// Where each node reads the service's API key from: an environment variable (env:NAME) or a file (file:PATH).
+    /// Location of the external guardrail service's API key on each node. Use env:NAME for an environment variable or
+    /// file:PATH for a file.
     #[arg(long, value_name = "SOURCE", help_heading = SERVICE_OPTIONS)]
     service_key: Option<String>,
-    /// Timeout for calls to the service, e.g. 500ms.
+    /// Timeout for calls to the external guardrail service, e.g. 500ms.
     #[arg(long, value_parser = humantime::parse_duration, help_heading = SERVICE_OPTIONS)]
     deadline: Option<std::time::Duration>,
-    /// Whether to send the caller's identity to the service.
+    /// Whether to send the caller's identity to the external guardrail service.
     #[arg(long, value_name = "BOOL", help_heading = SERVICE_OPTIONS)]
     send_identity: Option<bool>,
     /// Count a match only if this keyword appears shortly before the matched text. Can be repeated.
-    #[arg(long, value_name = "WORD", help_heading = DETECTION)]
+    #[arg(long, value_name = "WORD", help_heading = DETECTION_HEADING)]
     near: Vec<String>,
     /// Text to exclude from matching (an allowlist entry). The text can start or end with a `*` wildcard, e.g.
     /// '*@example.com'.
-    #[arg(long, value_name = "TEXT", help_heading = DETECTION)]
+    #[arg(long, value_name = "TEXT", help_heading = DETECTION_HEADING)]
     allow: Vec<String>,
     /// Whether to scan requests, model responses (`answers`) or both. Defaults to `requests` for rules that use an
-    /// external service, and to `both` for all other rules.
-    #[arg(long, value_parser = ["both", "requests", "answers"], help_heading = DETECTION)]
+    /// external guardrail service, and to `both` for all other rules.
+    #[arg(long, value_parser = ["both", "requests", "answers"], help_heading = DETECTION_HEADING)]
     looks_at: Option<String>,
     /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images and
     /// PDFs. This setting applies only when a rule is in `enforce` mode.
-    #[arg(long, value_parser = ["pass", "refuse"], help_heading = DETECTION)]
+    #[arg(long, value_parser = ["pass", "refuse"], help_heading = DETECTION_HEADING)]
     unreadable: Option<String>,
 }
 
@@ -141,14 +142,14 @@ pub(super) async fn run(context: &Context, args: SetArgs) -> Result<(), Failure>
     context.output.show(&set, |set| {
         let head =
             head.map(|head| format!("Skipped the first line, \"{head}\", because it looks like a column header.\n"));
-        head.unwrap_or_default() + &display::set(&args.rule, set)
+        head.unwrap_or_default() + &display::render_update(&args.rule, set)
     })
 }
 
 async fn set(context: &Context, rule: &str, mut body: Value) -> Result<Value, Failure> {
     let rules = || context.client.json::<Value>(Call::get(&["firewall"]));
     let mut before = rules().await?;
-    for _ in 1..TRIES {
+    for _ in 1..ATTEMPTS_MAX {
         body["version"] = before["version"].clone();
         match context.client.json(Call::put(&["firewall", "rules", rule], &body)).await {
             Err(Failure::Conflict(said)) => {
@@ -156,7 +157,7 @@ async fn set(context: &Context, rule: &str, mut body: Value) -> Result<Value, Fa
                 if now["version"] == before["version"] {
                     return Err(Failure::Conflict(said));
                 }
-                if !still_fits(rule, &before, &now) {
+                if !is_unchanged(rule, &before, &now) {
                     let said = format!(
                         "Someone else just changed rule \"{rule}\". Review it with `gateway guardrail list`, then \
                          try again."
@@ -173,9 +174,9 @@ async fn set(context: &Context, rule: &str, mut body: Value) -> Result<Value, Fa
 }
 
 /// Returns whether a rule is unchanged since the change to it was prepared.
-fn still_fits(rule: &str, before: &Value, now: &Value) -> bool {
+fn is_unchanged(rule: &str, before: &Value, now: &Value) -> bool {
     let of = |rules: &Value| rules["rules"].as_array()?.iter().find(|one| one["name"] == rule).cloned();
-    rule == ALL || of(before) == of(now)
+    rule == ALL_RULES || of(before) == of(now)
 }
 
 #[cfg(test)]
@@ -188,8 +189,10 @@ mod tests {
         let before = rules("monitor", "monitor");
         let now = rules("monitor", "redact");
         assert!(
-            still_fits("email", &before, &now) && still_fits("new", &before, &now) && still_fits(ALL, &before, &now)
+            is_unchanged("email", &before, &now)
+                && is_unchanged("new", &before, &now)
+                && is_unchanged(ALL_RULES, &before, &now)
         );
-        assert!(!still_fits("card", &before, &now));
+        assert!(!is_unchanged("card", &before, &now));
     }
 }

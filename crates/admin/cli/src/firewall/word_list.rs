@@ -5,7 +5,7 @@ use super::super::sheet;
 use std::path::Path;
 
 /// The recognized column headers. Any other first line is treated as a word.
-const HEADS: [&str; 13] = [
+const COLUMN_HEADERS: [&str; 13] = [
     "word", "words", "term", "terms", "phrase", "phrases", "keyword", "keywords", "name", "names", "value", "values",
     "text",
 ];
@@ -30,13 +30,13 @@ pub(super) fn read(file: &Path) -> Result<WordList, Failure> {
 
 fn text(bytes: &[u8]) -> Result<String, String> {
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) || std::str::from_utf8(bytes).is_ok() {
-        let text = sheet::decoded(bytes)?;
+        let text = sheet::decode(bytes)?;
         return if text.contains('\0') { Err("it is not a text file".to_owned()) } else { Ok(text) };
     }
     if bytes.contains(&0) {
         return Err("it is not a text file; save it as UTF-8 text".to_owned());
     }
-    sheet::western(bytes)
+    sheet::decode_windows_1252(bytes)
 }
 
 fn parse(text: &str) -> Result<WordList, String> {
@@ -51,7 +51,7 @@ fn parse(text: &str) -> Result<WordList, String> {
         }
         words.extend(Some(word.trim().to_owned()).filter(|word| !word.is_empty()));
     }
-    let is_head = words.len() > 1 && HEADS.contains(&words[0].to_lowercase().as_str());
+    let is_head = words.len() > 1 && COLUMN_HEADERS.contains(&words[0].to_lowercase().as_str());
     let head = is_head.then(|| words.remove(0));
     if words.is_empty() { Err("the file contains no words".to_owned()) } else { Ok(WordList { words, head }) }
 }

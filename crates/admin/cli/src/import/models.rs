@@ -1,14 +1,14 @@
 //! Converts the models from a LiteLLM proxy's file and admin UI to `provider.local` tables, along with their aliases,
 //! fallbacks and prices.
 
-use super::providers::{Destination, Skipped, destination};
-use super::report::Verdicts;
+use super::providers::{Destination, SkipReason, destination};
+use super::report::ImportReport;
 use super::source::Source;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// The deployment settings that configure LiteLLM's own behavior.
-const OF_LITELLM: [&str; 11] = [
+const LITELLM_ONLY_PARAMS: [&str; 11] = [
     "max_retries",
     "num_retries",
     "use_xai_oauth",
@@ -41,7 +41,7 @@ struct Deployment {
 }
 
 impl Models {
-    pub(super) fn read(source: &Source, said: &mut Verdicts) -> Self {
+    pub(super) fn read(source: &Source, said: &mut ImportReport) -> Self {
         let mut models = Self::default();
         for (name, deployments) in deployments(source, said) {
             let mut targets = Vec::new();
@@ -81,14 +81,14 @@ impl Models {
             };
             models.tables.insert(name, table);
         }
-        models.fall_back(source, said);
-        models.name_otherwise(source, said);
+        models.import_fallbacks(source, said);
+        models.import_aliases(source, said);
         settings(source, said);
         models
     }
 
     /// Expands a key's LiteLLM model list into the model names that it can use. An empty list allows all models.
-    pub(super) fn allowed(&self, named: &[String]) -> Vec<String> {
+    pub(super) fn expand_allowed(&self, named: &[String]) -> Vec<String> {
         let mut allowed = Vec::new();
         for name in named {
             match self.groups.get(name) {
@@ -100,7 +100,7 @@ impl Models {
         allowed
     }
 
-    fn price(&mut self, name: &str, deployment: &Deployment, of: &str, said: &mut Verdicts) {
+    fn price(&mut self, name: &str, deployment: &Deployment, of: &str, said: &mut ImportReport) {
         // A price in the deployment's parameters takes precedence over one in its model info.
         let cost = |field: &str| {
             [&deployment.params, &deployment.info].into_iter().find_map(|table| table.get(field)?.as_f64())
@@ -120,8 +120,8 @@ impl Models {
         }
         let known = self.prices.entry(name.to_owned()).or_insert_with(|| price.clone());
         match *known == price {
-            true => said.exact(of, "input_cost_per_token", "Imported as the model's price"),
-            false => said.near(
+            true => said.add_exact(of, "input_cost_per_token", "Imported as the model's price"),
+            false => said.add_approximate(
                 of,
                 "input_cost_per_token",
                 "Each model has a single price, so the price of the first deployment is used",
@@ -129,7 +129,7 @@ impl Models {
         }
     }
 
-    fn fall_back(&mut self, source: &Source, said: &mut Verdicts) {
+    fn import_fallbacks(&mut self, source: &Source, said: &mut ImportReport) {
         let router = source.section("router_settings");
         let settings = source.section("litellm_settings");
         let lists = |field: &str| {
@@ -149,25 +149,25 @@ impl Models {
                 own.get(name).unwrap_or(&of_all).iter().filter(|other| served.contains(other) && *other != name);
             let others: Vec<&String> = others.collect();
             if !others.is_empty() {
-                said.exact(&of, "fallbacks", "fallback");
+                said.add_exact(&of, "fallbacks", "fallback");
                 table.insert("fallback".to_owned(), json!(others));
             }
             if let Some(other) = long.get(name).and_then(|others| others.first()).filter(|other| served.contains(other))
             {
-                said.near(
+                said.add_approximate(
                     &of,
                     "context_window_fallbacks",
                     format!(
                         "Run `gateway model update {} --set max_context_length=N` to set the length above which \
                          requests go to \"{other}\"",
-                        store::format::word(name)
+                        store::format::shell_quote(name)
                     ),
                 );
                 table.insert("larger_model".to_owned(), other.as_str().into());
             }
         }
         if router.contains_key("content_policy_fallbacks") {
-            said.left_out(
+            said.add_skipped(
                 "the proxy",
                 "content_policy_fallbacks",
                 "Not supported. A provider's content policy error is returned to the client",
@@ -175,7 +175,7 @@ impl Models {
         }
     }
 
-    fn name_otherwise(&mut self, source: &Source, said: &mut Verdicts) {
+    fn import_aliases(&mut self, source: &Source, said: &mut ImportReport) {
         let router = source.section("router_settings");
         for (alias, model) in router.get("model_group_alias").and_then(Value::as_object).into_iter().flatten() {
             let model = model.as_str().or_else(|| model["model"].as_str()).unwrap_or_default();
@@ -184,10 +184,10 @@ impl Models {
     }
 
     /// Imports a model alias, such as one that belongs to a team or key. Returns whether the alias was added.
-    pub(super) fn alias(&mut self, of: &str, alias: &str, model: &str, said: &mut Verdicts) -> bool {
+    pub(super) fn alias(&mut self, of: &str, alias: &str, model: &str, said: &mut ImportReport) -> bool {
         let is_taken = self.tables.contains_key(alias) || self.aliases.get(alias).is_some_and(|known| known != model);
         if is_taken || !self.tables.contains_key(model) {
-            said.by_hand(
+            said.add_manual(
                 of,
                 "aliases",
                 format!(
@@ -199,8 +199,8 @@ impl Models {
         }
         self.aliases.insert(alias.to_owned(), model.to_owned());
         match of {
-            "the proxy" => said.exact(of, "model_group_alias", "aliases"),
-            _ => said.near(
+            "the proxy" => said.add_exact(of, "model_group_alias", "aliases"),
+            _ => said.add_approximate(
                 of,
                 "aliases",
                 format!("Alias \"{alias}\" for \"{model}\" is global, so everyone with access to the model can use it"),
@@ -211,7 +211,7 @@ impl Models {
 }
 
 /// Returns all deployments from the proxy's file and admin UI, grouped by model.
-fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Deployment>> {
+fn deployments(source: &Source, said: &mut ImportReport) -> BTreeMap<String, Vec<Deployment>> {
     let mut all: BTreeMap<String, Vec<Deployment>> = BTreeMap::new();
     let table = |value: &Value| value.as_object().cloned().unwrap_or_default();
     for one in source.file.get("model_list").and_then(Value::as_array).into_iter().flatten() {
@@ -222,16 +222,16 @@ fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Dep
         let name = row["model_name"].as_str().unwrap_or_default();
         let of = format!("model {name}");
         if row["blocked"] == true {
-            said.left_out(&of, "blocked", "The model is blocked in LiteLLM");
+            said.add_skipped(&of, "blocked", "The model is blocked in LiteLLM");
             continue;
         }
-        let Some(params) = decrypted(source, &row["litellm_params"]) else {
+        let Some(params) = decrypt_table(source, &row["litellm_params"]) else {
             let why = if source.has_salt() {
                 "The deployment was encrypted with a different key"
             } else {
                 "The deployment is encrypted"
             };
-            said.by_hand(
+            said.add_manual(
                 &of,
                 "litellm_params",
                 format!(
@@ -247,16 +247,16 @@ fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Dep
 }
 
 /// Decrypts the strings of a table from the proxy's database. Returns `None` if any of them cannot be decrypted.
-fn decrypted(source: &Source, table: &Value) -> Option<Map<String, Value>> {
+fn decrypt_table(source: &Source, table: &Value) -> Option<Map<String, Value>> {
     let opened = table.as_object().into_iter().flatten().map(|(key, value)| match value.as_str() {
-        Some(text) => Some((key.clone(), source.opened(text)?.into())),
+        Some(text) => Some((key.clone(), source.decrypt(text)?.into())),
         None => Some((key.clone(), value.clone())),
     });
     opened.collect()
 }
 
 /// Returns a deployment's parameters merged with its named credential, which takes precedence, and the router's defaults.
-fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<String, Value>, Skipped> {
+fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<String, Value>, SkipReason> {
     let mut params = deployment.params.clone();
     let name = params.get("litellm_credential_name").and_then(Value::as_str);
     if let Some(name) = name.filter(|name| !name.is_empty()) {
@@ -267,10 +267,10 @@ fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<Stri
             Some(credential) => credential["credential_values"].as_object().cloned(),
             None => {
                 let stored = source.rows("LiteLLM_CredentialsTable").iter().find(has_name);
-                stored.and_then(|row| decrypted(source, &row["credential_values"]))
+                stored.and_then(|row| decrypt_table(source, &row["credential_values"]))
             }
         };
-        let values = values.ok_or_else(|| Skipped {
+        let values = values.ok_or_else(|| SkipReason {
             field: "litellm_credential_name",
             reason: format!(
                 "The credential \"{name}\" cannot be read. Import again with `--database` and LITELLM_SALT_KEY"
@@ -293,47 +293,47 @@ fn target(
     source: &Source,
     deployment: &Deployment,
     (of, label): (&str, &str),
-    said: &mut Verdicts,
+    said: &mut ImportReport,
 ) -> Option<Map<String, Value>> {
     let resolved = effective_params(source, deployment)
         .and_then(|params| destination(source, &params, label).map(|destination| (params, destination)));
     let (params, Destination { provider, model, url, note }) = match resolved {
         Ok(resolved) => resolved,
-        Err(Skipped { field, reason }) => {
-            said.by_hand(of, field, format!("Not imported. {reason}"));
+        Err(SkipReason { field, reason }) => {
+            said.add_manual(of, field, format!("Not imported. {reason}"));
             return None;
         }
     };
     if let Some(note) = note {
-        said.near(of, "api_base", note);
+        said.add_approximate(of, "api_base", note);
     }
     if provider.name == "azure" {
-        let command = format!("gateway model test {}", store::format::word(label));
-        said.near(
+        let command = format!("gateway model test {}", store::format::shell_quote(label));
+        said.add_approximate(
             of,
             "api_version",
             format!("Azure's `v1` endpoint needs no API version. Run `{command}` to check it"),
         );
     }
     let dialect = provider.dialect();
-    said.exact(of, "model", format!("Uses the {dialect} API format"));
+    said.add_exact(of, "model", format!("Uses the {dialect} API format"));
     let mut target = Map::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
     // Without `upstream_model`, a wildcard model requests the name that matched the wildcard.
     if model != label {
         target.insert("upstream_model".to_owned(), model.into());
     }
     let own_key = params.get("api_key").filter(|key| !key.is_null());
-    let key = own_key.map_or_else(|| provider.inherited_key(source), |key| source.resolved(key));
+    let key = own_key.map_or_else(|| provider.inherited_key(source), |key| source.resolve(key));
     match key {
         Ok(key) if key.is_empty() => {}
         Ok(key) => {
-            said.exact(of, "api_key", "Stored encrypted and never displayed");
+            said.add_exact(of, "api_key", "Stored encrypted and never displayed");
             target.insert("api_key".to_owned(), key.into());
         }
         Err(variable) => {
             let name = deployment.info.get("id").and_then(Value::as_str).unwrap_or(label);
-            let name = store::format::word(name);
-            said.by_hand(
+            let name = store::format::shell_quote(name);
+            said.add_manual(
                 of,
                 "api_key",
                 format!(
@@ -342,12 +342,12 @@ fn target(
             );
         }
     }
-    numbers(&params, &mut target, of, said);
+    import_limits(&params, &mut target, of, said);
     Some(target)
 }
 
 /// Imports a deployment's limits and timeouts.
-fn numbers(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &str, said: &mut Verdicts) {
+fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &str, said: &mut ImportReport) {
     for (there, value) in params {
         let number = value.as_f64().unwrap_or(0.0);
         let here = match there.as_str() {
@@ -365,28 +365,32 @@ fn numbers(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &st
             | "custom_llm_provider"
             | "use_litellm_proxy" => continue,
             name if name.contains("_cost") => continue,
-            name if OF_LITELLM.contains(&name) => {
+            name if LITELLM_ONLY_PARAMS.contains(&name) => {
                 if !matches!(value, Value::Bool(false)) && name != "litellm_credential_name" {
-                    said.left_out(of, name, "Not needed. The gateway uses its own retry and failover settings");
+                    said.add_skipped(of, name, "Not needed. The gateway uses its own retry and failover settings");
                 }
                 continue;
             }
             name => {
                 if !value.is_null() && *value != Value::Bool(false) {
-                    said.left_out(of, name, "No equivalent setting. Clients can send this parameter with each request");
+                    said.add_skipped(
+                        of,
+                        name,
+                        "No equivalent setting. Clients can send this parameter with each request",
+                    );
                 }
                 continue;
             }
         };
         if here.1 >= 1.0 {
-            said.exact(of, there, here.0);
+            said.add_exact(of, there, here.0);
             target.insert(here.0.to_owned(), (here.1.round() as u64).into());
         }
     }
 }
 
 /// Reports the proxy-wide settings.
-fn settings(source: &Source, said: &mut Verdicts) {
+fn settings(source: &Source, said: &mut ImportReport) {
     for (section, field, here) in [
         (
             "litellm_settings",
@@ -412,7 +416,7 @@ fn settings(source: &Source, said: &mut Verdicts) {
         ("general_settings", "alerting", "Set `quotas.alert_url` to your webhook. See docs/observability/alerts.md"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
-            said.by_hand("the proxy", field, here);
+            said.add_manual("the proxy", field, here);
         }
     }
     for (section, field, here) in [
@@ -434,7 +438,7 @@ fn settings(source: &Source, said: &mut Verdicts) {
         ("litellm_settings", "cache", "Enable response caching for a team or API key with `gateway cache on`"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
-            said.left_out("the proxy", field, here);
+            said.add_skipped("the proxy", field, here);
         }
     }
 }

@@ -112,21 +112,25 @@ pub(super) struct Destination {
 }
 
 /// The reason that a deployment cannot be imported.
-pub(super) struct Skipped {
+pub(super) struct SkipReason {
     pub(super) field: &'static str,
     pub(super) reason: String,
 }
 
-fn skipped(field: &'static str, reason: String) -> Skipped {
-    Skipped { field, reason }
+fn skip_reason(field: &'static str, reason: String) -> SkipReason {
+    SkipReason { field, reason }
 }
 
 /// Resolves the `litellm_params` of a deployment of the model `label`.
-pub(super) fn destination(source: &Source, params: &Map<String, Value>, label: &str) -> Result<Destination, Skipped> {
+pub(super) fn destination(
+    source: &Source,
+    params: &Map<String, Value>,
+    label: &str,
+) -> Result<Destination, SkipReason> {
     let written = text(source, params, "model")?;
-    let written =
-        written.ok_or_else(|| skipped("model", "`litellm_params.model` is missing. Add it and import again".into()))?;
-    let explicit = match is_on(source, params, "use_litellm_proxy", "USE_LITELLM_PROXY") {
+    let written = written
+        .ok_or_else(|| skip_reason("model", "`litellm_params.model` is missing. Add it and import again".into()))?;
+    let explicit = match is_enabled(source, params, "use_litellm_proxy", "USE_LITELLM_PROXY") {
         true => Some("litellm_proxy".to_owned()),
         false => text(source, params, "custom_llm_provider")?,
     };
@@ -139,7 +143,8 @@ pub(super) fn destination(source: &Source, params: &Map<String, Value>, label: &
         (None, Some(split)) => split,
         (None, None) => (implied_provider(&written, own_url.is_some())?, written.as_str()),
     };
-    let provider = PROVIDERS.iter().find(|provider| provider.name == name).ok_or_else(|| unsupported(name, label))?;
+    let provider =
+        PROVIDERS.iter().find(|provider| provider.name == name).ok_or_else(|| unsupported_provider(name, label))?;
     let (url, note) = match own_url {
         Some(url) => (provider.base_url(source, &url)?, None),
         None => provider.inherited_url(source).map(|(url, note)| (url, Some(note)))?,
@@ -148,19 +153,19 @@ pub(super) fn destination(source: &Source, params: &Map<String, Value>, label: &
 }
 
 /// Reads a text field. A field that is present must have a readable value.
-fn text(source: &Source, table: &Map<String, Value>, field: &'static str) -> Result<Option<String>, Skipped> {
+fn text(source: &Source, table: &Map<String, Value>, field: &'static str) -> Result<Option<String>, SkipReason> {
     let Some(value) = table.get(field).filter(|value| !value.is_null()) else { return Ok(None) };
-    match source.resolved(value) {
+    match source.resolve(value) {
         Ok(text) if text.trim().is_empty() => {
-            Err(skipped(field, format!("`{field}` is empty or is not a string. Fix it and import again")))
+            Err(skip_reason(field, format!("`{field}` is empty or is not a string. Fix it and import again")))
         }
         Ok(text) => Ok(Some(text.trim().to_owned())),
-        Err(variable) => Err(skipped(field, format!("{variable} is not set. Set it and import again"))),
+        Err(variable) => Err(skip_reason(field, format!("{variable} is not set. Set it and import again"))),
     }
 }
 
 /// Reads a switch that a deployment, `litellm_settings` or a variable can turn on.
-fn is_on(source: &Source, params: &Map<String, Value>, field: &str, variable: &str) -> bool {
+fn is_enabled(source: &Source, params: &Map<String, Value>, field: &str, variable: &str) -> bool {
     [params, &source.section("litellm_settings")].iter().any(|table| table.get(field) == Some(&Value::Bool(true)))
         || is_true(source, variable)
 }
@@ -170,14 +175,14 @@ fn is_true(source: &Source, variable: &str) -> bool {
 }
 
 /// Returns the provider of a model name without a prefix.
-fn implied_provider(model: &str, has_url: bool) -> Result<&'static str, Skipped> {
+fn implied_provider(model: &str, has_url: bool) -> Result<&'static str, SkipReason> {
     let is_openai = OPENAI_MODELS.iter().any(|prefix| model.starts_with(prefix)) && !model.starts_with("gpt-oss");
     match model {
         _ if model.starts_with("claude") => Ok("anthropic"),
         // LiteLLM sends these names to Vertex AI, not to the Gemini API.
         _ if model.starts_with("gemini") => Ok(if has_url { "gemini" } else { "vertex_ai" }),
         _ if is_openai || has_url => Ok("openai"),
-        _ => Err(skipped(
+        _ => Err(skip_reason(
             "model",
             format!(
                 "The provider of \"{model}\" is unknown. Add a prefix such as `openai/`, or an `api_base`, and \
@@ -187,20 +192,20 @@ fn implied_provider(model: &str, has_url: bool) -> Result<&'static str, Skipped>
     }
 }
 
-fn unsupported(name: &str, label: &str) -> Skipped {
+fn unsupported_provider(name: &str, label: &str) -> SkipReason {
     let clouds = [("vertex_ai", "google"), ("azure_ai", "azure"), ("bedrock", "aws")];
     let reason = match clouds.into_iter().find(|(prefix, _)| name.starts_with(prefix)) {
         Some((_, auth)) => format!(
             "Create the model with `gateway model create {} --auth {auth}`, adding its upstream name and region. \
              See docs/providers/cloud-identity.md",
-            store::format::word(label)
+            store::format::shell_quote(label)
         ),
         None => format!(
             "Provider \"{name}\" cannot be imported. If it is OpenAI-compatible, add the model with `gateway model \
              create`"
         ),
     };
-    skipped("model", reason)
+    skip_reason("model", reason)
 }
 
 impl Provider {
@@ -215,7 +220,7 @@ impl Provider {
     /// Returns the name of a variable that the source refers to but that is not set here.
     pub(super) fn inherited_key(&self, source: &Source) -> Result<String, String> {
         if let Some(key) = self.global_settings(source).get("api_key").filter(|key| !key.is_null()) {
-            return source.resolved(key);
+            return source.resolve(key);
         }
         let found = self.key_variables.iter().find_map(|name| source.variable(name).transpose());
         found.unwrap_or_else(|| Ok(String::new()))
@@ -226,7 +231,7 @@ impl Provider {
     }
 
     /// Returns the base URL for a deployment that specifies none, and an explanation of its origin.
-    fn inherited_url(&self, source: &Source) -> Result<(String, String), Skipped> {
+    fn inherited_url(&self, source: &Source) -> Result<(String, String), SkipReason> {
         let taken_from = |origin: &str, url: &str| {
             let url = self.base_url(source, url)?;
             let note = format!("Uses {} from {origin}", redact::url(&url));
@@ -243,13 +248,13 @@ impl Provider {
                     let reason = format!(
                         "LiteLLM's settings define {name}, but its value cannot be read. Set {variable} and import again"
                     );
-                    return Err(skipped("api_base", reason));
+                    return Err(skip_reason("api_base", reason));
                 }
             }
         }
         let variables = self.url_variables.join(" or ");
         if self.public_url.is_empty() {
-            return Err(skipped(
+            return Err(skip_reason(
                 "api_base",
                 format!("No base URL is set. Set `api_base` or {variables}, and import again"),
             ));
@@ -262,8 +267,8 @@ impl Provider {
     }
 
     /// Converts a LiteLLM `api_base` to a `base_url`, which includes the API version.
-    fn base_url(&self, source: &Source, api_base: &str) -> Result<String, Skipped> {
-        let invalid = |problem: &str| skipped("api_base", format!("`{}` {problem}", redact::url(api_base)));
+    fn base_url(&self, source: &Source, api_base: &str) -> Result<String, SkipReason> {
+        let invalid = |problem: &str| skip_reason("api_base", format!("`{}` {problem}", redact::url(api_base)));
         let url = Url::parse(api_base).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let mut url = url.ok_or_else(|| invalid("is not an HTTP or HTTPS URL. Fix it and import again"))?;
         let path = url.path().trim_end_matches('/');

@@ -6,15 +6,15 @@ use serde::Serialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Fate {
+pub(super) enum ImportStatus {
     ByHand,
     Near,
     LeftOut,
     Exact,
 }
 
-impl Fate {
-    fn shown(self) -> &'static str {
+impl ImportStatus {
+    fn label(self) -> &'static str {
         match self {
             Self::ByHand => "manual",
             Self::Near => "approximate",
@@ -26,8 +26,8 @@ impl Fate {
 
 /// The import outcome of one field.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Verdict {
-    fate: Fate,
+pub(super) struct FieldOutcome {
+    fate: ImportStatus,
     /// The owner of the field, e.g. `key support-bot`.
     of: String,
     field: String,
@@ -38,40 +38,40 @@ pub(super) struct Verdict {
 /// The import outcomes of all fields.
 #[derive(Debug, Default, Serialize)]
 #[serde(transparent)]
-pub(super) struct Verdicts(Vec<Verdict>);
+pub(super) struct ImportReport(Vec<FieldOutcome>);
 
-impl Verdicts {
-    fn add(&mut self, fate: Fate, of: &str, field: &str, here: impl Into<String>) {
-        self.0.push(Verdict { fate, of: of.to_owned(), field: field.to_owned(), here: here.into() });
+impl ImportReport {
+    fn add(&mut self, fate: ImportStatus, of: &str, field: &str, here: impl Into<String>) {
+        self.0.push(FieldOutcome { fate, of: of.to_owned(), field: field.to_owned(), here: here.into() });
     }
 
-    pub(super) fn exact(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(Fate::Exact, of, field, here);
+    pub(super) fn add_exact(&mut self, of: &str, field: &str, here: impl Into<String>) {
+        self.add(ImportStatus::Exact, of, field, here);
     }
 
-    pub(super) fn near(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(Fate::Near, of, field, here);
+    pub(super) fn add_approximate(&mut self, of: &str, field: &str, here: impl Into<String>) {
+        self.add(ImportStatus::Near, of, field, here);
     }
 
-    pub(super) fn by_hand(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(Fate::ByHand, of, field, here);
+    pub(super) fn add_manual(&mut self, of: &str, field: &str, here: impl Into<String>) {
+        self.add(ImportStatus::ByHand, of, field, here);
     }
 
-    pub(super) fn left_out(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(Fate::LeftOut, of, field, here);
+    pub(super) fn add_skipped(&mut self, of: &str, field: &str, here: impl Into<String>) {
+        self.add(ImportStatus::LeftOut, of, field, here);
     }
 
     /// Formats a table of the fields that were not imported exactly, and counts those that were. Identical outcomes
     /// share one row.
-    pub(super) fn shown(&self) -> String {
+    pub(super) fn render(&self) -> String {
         let count = |fate| self.0.iter().filter(|one| one.fate == fate).count();
-        let mut others: Vec<&Verdict> = self.0.iter().filter(|one| one.fate != Fate::Exact).collect();
+        let mut others: Vec<&FieldOutcome> = self.0.iter().filter(|one| one.fate != ImportStatus::Exact).collect();
         others.sort();
         let mut rows: Vec<[String; 4]> = Vec::new();
         let mut known = std::collections::BTreeMap::new();
         for one in others {
             let place = *known.entry((one.fate, &one.field, &one.here)).or_insert_with(|| {
-                rows.push([one.fate.shown().to_owned(), String::new(), one.field.clone(), one.here.clone()]);
+                rows.push([one.fate.label().to_owned(), String::new(), one.field.clone(), one.here.clone()]);
                 rows.len() - 1
             });
             let names = &mut rows[place][1];
@@ -82,8 +82,8 @@ impl Verdicts {
                 _ => {}
             }
         }
-        let fates = [Fate::Exact, Fate::Near, Fate::ByHand, Fate::LeftOut];
-        let sums: Vec<String> = fates.into_iter().map(|fate| format!("{} {}", count(fate), fate.shown())).collect();
+        let fates = [ImportStatus::Exact, ImportStatus::Near, ImportStatus::ByHand, ImportStatus::LeftOut];
+        let sums: Vec<String> = fates.into_iter().map(|fate| format!("{} {}", count(fate), fate.label())).collect();
         let sums = format!("Settings: {}", sums.join(", "));
         if rows.is_empty() {
             sums

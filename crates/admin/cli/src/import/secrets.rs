@@ -13,7 +13,7 @@ use crypto_secretbox::{Nonce as BoxNonce, XSalsa20Poly1305};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};
 
-const NEWER: &str = "v2:gcm:";
+const GCM_PREFIX: &str = "v2:gcm:";
 const BOX_NONCE_LEN: usize = 24;
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
@@ -21,35 +21,35 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 /// The encryption key of a proxy.
-pub(super) struct Salt([u8; 32]);
+pub(super) struct SaltKey([u8; 32]);
 
-impl std::fmt::Debug for Salt {
+impl std::fmt::Debug for SaltKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Salt(..)")
     }
 }
 
-impl Salt {
+impl SaltKey {
     /// Derives the encryption key from the salt key, or from the master key if the proxy has no salt key.
-    pub(super) fn of(secret: &str) -> Self {
+    pub(super) fn from_secret(secret: &str) -> Self {
         Self(Sha256::digest(secret).into())
     }
 
     /// Decrypts a value. Returns `None` if it was not encrypted with this key.
-    pub(super) fn open(&self, sealed: &str) -> Option<String> {
-        let plain = match sealed.strip_prefix(NEWER) {
-            Some(sealed) => self.open_newer(&BASE64.decode(sealed).ok()?)?,
-            None => self.open_box(&BASE64.decode(sealed).ok()?)?,
+    pub(super) fn decrypt(&self, sealed: &str) -> Option<String> {
+        let plain = match sealed.strip_prefix(GCM_PREFIX) {
+            Some(sealed) => self.decrypt_gcm(&BASE64.decode(sealed).ok()?)?,
+            None => self.decrypt_secretbox(&BASE64.decode(sealed).ok()?)?,
         };
         String::from_utf8(plain).ok()
     }
 
-    fn open_box(&self, sealed: &[u8]) -> Option<Vec<u8>> {
+    fn decrypt_secretbox(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, sealed) = sealed.split_first_chunk::<BOX_NONCE_LEN>()?;
         XSalsa20Poly1305::new(&self.0.into()).decrypt(&BoxNonce::from(*nonce), sealed).ok()
     }
 
-    fn open_newer(&self, sealed: &[u8]) -> Option<Vec<u8>> {
+    fn decrypt_gcm(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, sealed) = sealed.split_at_checked(NONCE_LEN)?;
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &self.0).ok()?);
         let mut sealed = sealed.to_vec();
@@ -65,15 +65,15 @@ mod tests {
     /// The ciphertexts come from a LiteLLM proxy that was set up for this test.
     #[test]
     fn both_formats_decrypt_only_with_the_right_key() {
-        let salt = Salt::of("sk-fixture-salt-1");
+        let salt = SaltKey::from_secret("sk-fixture-salt-1");
         for (sealed, plain) in [
             ("wlpaiRj2OqyKkyi3ySOgM5_qaxpygRLkVKdIdQdrkydyXciygXpb3swlJu91TFLzapWuCOaJKnDh", "openai/gpt-5-nano"),
             ("yr4f14QBUGSm4JO4yMI-WKUB7Qe1KAfR8E69abrHBDemSbVqzszo-Ep0iTY2lBTn", "eu-north"),
             ("v2:gcm:NTLQTbgxic6PeSKPq6yK55HRHTgrwKUdk8q5Rmrt0byYRmC2nP-L1OMoCeBQ", "openai/gpt-5-mini"),
         ] {
-            assert_eq!(salt.open(sealed).as_deref(), Some(plain));
-            assert_eq!(Salt::of("sk-other").open(sealed), None);
+            assert_eq!(salt.decrypt(sealed).as_deref(), Some(plain));
+            assert_eq!(SaltKey::from_secret("sk-other").decrypt(sealed), None);
         }
-        assert_eq!((salt.open("plain"), salt.open("v2:gcm:"), salt.open("")), (None, None, None));
+        assert_eq!((salt.decrypt("plain"), salt.decrypt("v2:gcm:"), salt.decrypt("")), (None, None, None));
     }
 }

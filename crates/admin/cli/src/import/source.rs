@@ -2,7 +2,7 @@
 //!
 //! Source of all formats: a database written by litellm 1.108.
 
-use super::secrets::Salt;
+use super::secrets::SaltKey;
 use super::yaml_limits::ExpandedSize;
 use crate::failure::Failure;
 use serde_json::{Map, Value};
@@ -29,7 +29,7 @@ const TABLES: [&str; 14] = [
 ];
 
 /// The prefix of a value that refers to an environment variable.
-const OF_ENVIRONMENT: &str = "os.environ/";
+const ENV_PREFIX: &str = "os.environ/";
 
 /// The data of a LiteLLM proxy.
 #[derive(Debug, Default)]
@@ -39,12 +39,12 @@ pub(super) struct Source {
     tables: BTreeMap<&'static str, Vec<Value>>,
     /// The variables in the proxy's database. A value is `None` if it cannot be decrypted.
     variables: BTreeMap<String, Option<String>>,
-    salt: Option<Salt>,
+    salt: Option<SaltKey>,
 }
 
 impl Source {
     /// Reads the configuration file and the files that it includes.
-    pub(super) fn of_file(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn from_file(path: &Path) -> Result<Self, Failure> {
         let mut size = ExpandedSize::default();
         let mut file = read_yaml(path, &mut size)?;
         let included = file.remove("include").and_then(|names| names.as_array().cloned()).unwrap_or_default();
@@ -72,7 +72,7 @@ impl Source {
 
     /// Returns the database URL from the file, if it is set and can be resolved.
     pub(super) fn database(&self) -> Option<String> {
-        self.resolved(&self.file.get("general_settings")?["database_url"]).ok()
+        self.resolve(&self.file.get("general_settings")?["database_url"]).ok()
     }
 
     /// Reads the database. `secret` is the salt key, and defaults to the master key.
@@ -86,11 +86,11 @@ impl Source {
                 "The database contains no LiteLLM keys or users. Check the URL in `--database`.".to_owned(),
             ));
         }
-        let master = || self.resolved(&self.file.get("general_settings")?["master_key"]).ok();
-        self.salt = secret.or_else(master).map(|secret| Salt::of(&secret));
+        let master = || self.resolve(&self.file.get("general_settings")?["master_key"]).ok();
+        self.salt = secret.or_else(master).map(|secret| SaltKey::from_secret(&secret));
         let stored = self.config("environment_variables").cloned().unwrap_or_default();
         for (name, value) in stored {
-            let value = value.as_str().and_then(|value| self.opened(value));
+            let value = value.as_str().and_then(|value| self.decrypt(value));
             self.variables.insert(name, value);
         }
         Ok(())
@@ -115,8 +115,8 @@ impl Source {
     }
 
     /// Decrypts a value from the database.
-    pub(super) fn opened(&self, sealed: &str) -> Option<String> {
-        self.salt.as_ref()?.open(sealed)
+    pub(super) fn decrypt(&self, sealed: &str) -> Option<String> {
+        self.salt.as_ref()?.decrypt(sealed)
     }
 
     /// Returns whether a decryption key is available.
@@ -129,9 +129,9 @@ impl Source {
     /// # Errors
     ///
     /// Returns an error if a variable is not set on this machine. The error is the variable's name.
-    pub(super) fn resolved(&self, value: &Value) -> Result<String, String> {
+    pub(super) fn resolve(&self, value: &Value) -> Result<String, String> {
         let text = value.as_str().unwrap_or_default();
-        let Some(name) = text.strip_prefix(OF_ENVIRONMENT) else { return Ok(text.to_owned()) };
+        let Some(name) = text.strip_prefix(ENV_PREFIX) else { return Ok(text.to_owned()) };
         self.variable(name)?.ok_or_else(|| name.to_owned())
     }
 
@@ -147,7 +147,7 @@ impl Source {
         };
         match self.file.get("environment_variables").and_then(|variables| variables.get(name)) {
             None | Some(Value::Null) => outside_file(name),
-            Some(Value::String(text)) => match text.strip_prefix(OF_ENVIRONMENT) {
+            Some(Value::String(text)) => match text.strip_prefix(ENV_PREFIX) {
                 Some(other) => outside_file(other)?.map(Some).ok_or_else(|| other.to_owned()),
                 None => Ok(Some(text.clone())),
             },
@@ -159,7 +159,7 @@ impl Source {
 fn read_yaml(path: &Path, size: &mut ExpandedSize) -> Result<Map<String, Value>, Failure> {
     let wrong = |why: String| Failure::Refused(format!("Cannot read {}: {why}.", path.display()));
     let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    let text = crate::sheet::decoded(&bytes).map_err(wrong)?;
+    let text = crate::sheet::decode(&bytes).map_err(wrong)?;
     size.add_file(&text).map_err(wrong)?;
     let mut documents = YamlLoader::load_from_str(&text).map_err(|error| wrong(error.to_string()))?;
     match documents.pop().map(json).transpose().map_err(|why| wrong(why.to_owned()))? {
@@ -187,7 +187,7 @@ fn json(yaml: Yaml) -> Result<Value, &'static str> {
                 };
                 table.insert(name, json(value)?);
             }
-            Value::Object(merged(table)?)
+            Value::Object(apply_merge_key(table)?)
         }
         Yaml::Null => Value::Null,
         Yaml::Alias(_) | Yaml::BadValue => return Err("the file contains a YAML alias or tag that cannot be resolved"),
@@ -196,7 +196,7 @@ fn json(yaml: Yaml) -> Result<Value, &'static str> {
 
 /// Applies a mapping's merge key. The mapping's own keys take precedence, followed by the merged mappings in order.
 /// Source: <https://yaml.org/type/merge.html>.
-fn merged(mut table: Map<String, Value>) -> Result<Map<String, Value>, &'static str> {
+fn apply_merge_key(mut table: Map<String, Value>) -> Result<Map<String, Value>, &'static str> {
     let sources = match table.remove("<<") {
         None => Vec::new(),
         Some(Value::Array(sources)) => sources,

@@ -1,20 +1,20 @@
 //! Converts a LiteLLM proxy's teams, users and keys to the format of `PUT /people`, and collects their spend.
 
 use super::models::{Models, texts};
-use super::report::Verdicts;
+use super::report::ImportReport;
 use super::source::Source;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The rows that are not real users: the proxy-wide budget and the master key.
-const NOBODY: [&str; 2] = ["litellm-proxy-budget", "default_user_id"];
+const PSEUDO_USERS: [&str; 2] = ["litellm-proxy-budget", "default_user_id"];
 /// The team that owns the sessions of the proxy's admin UI.
-const PAGES: &str = "litellm-dashboard";
+const DASHBOARD_TEAM: &str = "litellm-dashboard";
 const NAME_CHARS_MAX: usize = 64;
 
 /// The teams, users and keys of the proxy.
 #[derive(Debug, Default)]
-pub(super) struct People {
+pub(super) struct Tenants {
     pub(super) teams: Vec<Value>,
     pub(super) users: Vec<Value>,
     pub(super) keys: Vec<Value>,
@@ -41,13 +41,13 @@ fn window(duration: Option<&str>) -> (&'static str, Option<&'static str>) {
     }
 }
 
-fn nano(usd: f64) -> u64 {
+fn to_nano_usd(usd: f64) -> u64 {
     // A budget of 0 means unlimited in the gateway, but allows no spend in LiteLLM.
     ((usd * 1e9).round() as u64).max(1)
 }
 
-impl People {
-    pub(super) fn read(source: &Source, models: &mut Models, verdicts: &mut Verdicts) -> Self {
+impl Tenants {
+    pub(super) fn read(source: &Source, models: &mut Models, verdicts: &mut ImportReport) -> Self {
         let mut people = Self::default();
         let budgets: BTreeMap<&str, &Value> = source
             .rows("LiteLLM_BudgetTable")
@@ -67,7 +67,7 @@ impl People {
         ] {
             let with_budget = source.rows(table).iter().filter(|row| !row["budget_id"].is_null()).count();
             if with_budget > 0 {
-                verdicts.by_hand(&format!("{with_budget} {what}"), "budget_id", here);
+                verdicts.add_manual(&format!("{with_budget} {what}"), "budget_id", here);
             }
         }
         people
@@ -78,20 +78,20 @@ impl People {
         &mut self,
         source: &'a Source,
         models: &mut Models,
-        verdicts: &mut Verdicts,
+        verdicts: &mut ImportReport,
     ) -> BTreeMap<&'a str, Vec<String>> {
         let aliases: BTreeMap<i64, &Value> = source
             .rows("LiteLLM_ModelTable")
             .iter()
             .filter_map(|row| Some((row["id"].as_i64()?, &row["aliases"])))
             .collect();
-        let mut names = Names::default();
+        let mut names = UniqueNames::default();
         let mut teams = BTreeMap::new();
         for row in source.rows("LiteLLM_TeamTable") {
             let Some(id) = row["team_id"].as_str() else { continue };
-            let name = names.of(row["team_alias"].as_str().unwrap_or(id), id);
+            let name = names.assign(row["team_alias"].as_str().unwrap_or(id), id);
             let of = format!("team {name}");
-            let mut allowed = models.allowed(&texts(&row["models"]));
+            let mut allowed = models.expand_allowed(&texts(&row["models"]));
             let own = row["model_id"].as_i64().and_then(|id| aliases.get(&id)).and_then(|aliases| aliases.as_object());
             for (alias, model) in own.into_iter().flatten() {
                 if models.alias(&of, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
@@ -99,14 +99,14 @@ impl People {
                 }
             }
             if !allowed.is_empty() {
-                verdicts.near(&of, "models", "The team's allowed models are copied to each of its API keys");
+                verdicts.add_approximate(&of, "models", "The team's allowed models are copied to each of its API keys");
             }
             teams.insert(id, allowed);
             let mut team = Map::from_iter([("id".to_owned(), id.into()), ("name".to_owned(), name.as_str().into())]);
             limits(row, &mut team, &of, verdicts);
             self.spend(row, &format!("team:{name}"), &team);
             if row["blocked"] == true {
-                verdicts.exact(
+                verdicts.add_exact(
                     &of,
                     "blocked",
                     "Imported as suspended. Run `gateway team resume` to reactivate the team",
@@ -114,23 +114,23 @@ impl People {
                 team.insert("suspended".to_owned(), true.into());
             }
             if row["metadata"]["cost_centre"].is_string() {
-                verdicts.left_out(&of, "metadata", "Teams do not support custom metadata");
+                verdicts.add_skipped(&of, "metadata", "Teams do not support custom metadata");
             }
             self.teams.push(team.into());
         }
         teams
     }
 
-    fn read_users(&mut self, source: &Source, budgets: &BTreeMap<&str, &Value>, verdicts: &mut Verdicts) {
+    fn read_users(&mut self, source: &Source, budgets: &BTreeMap<&str, &Value>, verdicts: &mut ImportReport) {
         let mut memberships: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
         for row in source.rows("LiteLLM_TeamMembership") {
             memberships.entry(row["user_id"].as_str().unwrap_or_default()).or_default().push(row);
         }
-        let mut names = Names::default();
+        let mut names = UniqueNames::default();
         for row in source.rows("LiteLLM_UserTable") {
-            let Some(id) = row["user_id"].as_str().filter(|id| !NOBODY.contains(id)) else { continue };
+            let Some(id) = row["user_id"].as_str().filter(|id| !PSEUDO_USERS.contains(id)) else { continue };
             let email = row["user_email"].as_str().unwrap_or_default();
-            let name = names.of(
+            let name = names.assign(
                 row["user_alias"].as_str().filter(|name| !name.is_empty()).unwrap_or(if email.is_empty() {
                     id
                 } else {
@@ -147,7 +147,7 @@ impl People {
             assign_team(source, id, &teams, &mut user, &of, verdicts);
             limits(row, &mut user, &of, verdicts);
             if !row["max_budget"].is_null() {
-                verdicts.near(
+                verdicts.add_approximate(
                     &of,
                     "max_budget",
                     "The budget applies to all of the user's API keys, including team keys",
@@ -160,9 +160,9 @@ impl People {
             {
                 if row["max_budget"].is_null() && teams.len() == 1 {
                     limits(budget, &mut user, &of, verdicts);
-                    verdicts.near(&of, "budget as a member", "Imported as the user's own budget");
+                    verdicts.add_approximate(&of, "budget as a member", "Imported as the user's own budget");
                 } else {
-                    verdicts.by_hand(
+                    verdicts.add_manual(
                         &of,
                         "budget as a member",
                         "A user has one budget across all teams. Review it with `gateway quota show`",
@@ -172,7 +172,7 @@ impl People {
             self.spend(row, &format!("user:{name}"), &user);
             report_role(row, &name, &of, verdicts);
             if !texts(&row["models"]).is_empty() {
-                verdicts.near(
+                verdicts.add_approximate(
                     &of,
                     "models",
                     "The user's allowed models are copied to each of their API keys that has no model list",
@@ -187,7 +187,7 @@ impl People {
         source: &Source,
         (teams, budgets): (&BTreeMap<&str, Vec<String>>, &BTreeMap<&str, &Value>),
         models: &mut Models,
-        verdicts: &mut Verdicts,
+        verdicts: &mut ImportReport,
     ) {
         let people: BTreeMap<&str, Vec<String>> = source
             .rows("LiteLLM_UserTable")
@@ -196,15 +196,15 @@ impl People {
             .collect();
         let mut earlier: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
         for row in source.rows("LiteLLM_DeprecatedVerificationToken") {
-            let until = moment(&row["revoke_at"]);
+            let until = utc_timestamp(&row["revoke_at"]);
             let old = json!({ "sha256": row["token"], "until": until });
             earlier.entry(row["active_token_id"].as_str().unwrap_or_default()).or_default().push(old);
         }
-        let mut names = Names::default();
+        let mut names = UniqueNames::default();
         for row in source.rows("LiteLLM_VerificationToken") {
-            let Some(hash) = row["token"].as_str().filter(|_| row["team_id"] != PAGES) else { continue };
+            let Some(hash) = row["token"].as_str().filter(|_| row["team_id"] != DASHBOARD_TEAM) else { continue };
             let shown = row["key_name"].as_str().unwrap_or("sk-...");
-            let name = names.of(
+            let name = names.assign(
                 row["key_alias"]
                     .as_str()
                     .filter(|name| !name.is_empty())
@@ -218,12 +218,12 @@ impl People {
                 ("shown".to_owned(), shown.into()),
                 ("name".to_owned(), name.as_str().into()),
             ]);
-            verdicts.exact(&of, "token", "The API key keeps working");
-            let user = row["user_id"].as_str().filter(|id| !NOBODY.contains(id) && people.contains_key(id));
+            verdicts.add_exact(&of, "token", "The API key keeps working");
+            let user = row["user_id"].as_str().filter(|id| !PSEUDO_USERS.contains(id) && people.contains_key(id));
             let team = row["team_id"].as_str().filter(|id| teams.contains_key(id));
             key.extend(user.map(|user| ("user".to_owned(), user.into())));
             key.extend(team.map(|team| ("team".to_owned(), team.into())));
-            let allowed = self.allowed(
+            let allowed = self.allowed_models(
                 row,
                 (team.and_then(|team| teams.get(team)), user.and_then(|user| people.get(user))),
                 (&of, models),
@@ -232,11 +232,11 @@ impl People {
             if !allowed.is_empty() {
                 key.insert("models".to_owned(), json!(allowed));
             }
-            self.limits_of_key(row, &mut key, (&of, budgets), verdicts);
+            self.import_key_limits(row, &mut key, (&of, budgets), verdicts);
             self.spend(row, &format!("key:{name}"), &key);
             self.windows(source, row, (&name, hash), &mut key, verdicts);
             if let Some(old) = earlier.remove(hash) {
-                verdicts.exact(&of, "rotated", "The previous secret stays valid until the same time as in LiteLLM");
+                verdicts.add_exact(&of, "rotated", "The previous secret stays valid until the same time as in LiteLLM");
                 key.insert("earlier".to_owned(), old.into());
             }
             import_key_settings(row, &mut key, &of, verdicts);
@@ -245,12 +245,12 @@ impl People {
     }
 
     /// Returns a key's allowed models: its own list, or else its team's list, or else its user's list.
-    fn allowed(
+    fn allowed_models(
         &self,
         row: &Value,
         (of_team, of_person): (Option<&Vec<String>>, Option<&Vec<String>>),
         (of, models): (&str, &mut Models),
-        verdicts: &mut Verdicts,
+        verdicts: &mut ImportReport,
     ) -> Vec<String> {
         let none = Vec::new();
         let own = texts(&row["models"]);
@@ -259,8 +259,8 @@ impl People {
         let mut allowed = match (own.is_empty() || own.iter().any(|name| name == "all-team-models"), of_team.is_empty())
         {
             (true, false) => of_team.clone(),
-            (true, true) => models.allowed(of_person.unwrap_or(&none)),
-            (false, _) => models.allowed(&own),
+            (true, true) => models.expand_allowed(of_person.unwrap_or(&none)),
+            (false, _) => models.expand_allowed(&own),
         };
         for (alias, model) in row["aliases"].as_object().into_iter().flatten() {
             if models.alias(of, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
@@ -268,17 +268,17 @@ impl People {
             }
         }
         if !allowed.is_empty() {
-            verdicts.exact(of, "models", "Imported as the key's allowed models");
+            verdicts.add_exact(of, "models", "Imported as the key's allowed models");
         }
         allowed
     }
 
-    fn limits_of_key(
+    fn import_key_limits(
         &mut self,
         row: &Value,
         key: &mut Map<String, Value>,
         (of, budgets): (&str, &BTreeMap<&str, &Value>),
-        verdicts: &mut Verdicts,
+        verdicts: &mut ImportReport,
     ) {
         limits(row, key, of, verdicts);
         if let Some((id, budget)) = row["budget_id"].as_str().and_then(|id| Some((id, budgets.get(id)?))) {
@@ -286,21 +286,21 @@ impl People {
             limits(budget, &mut shared, of, verdicts);
             // A budget with a custom name is shared, so it becomes a profile.
             if id.len() < 36 && !shared.is_empty() {
-                verdicts.exact(of, "budget_id", "profile");
+                verdicts.add_exact(of, "budget_id", "profile");
                 self.profiles.insert(id.to_owned(), shared);
                 key.insert("profile".to_owned(), id.into());
             } else {
                 shared.into_iter().for_each(|(field, value)| _ = key.entry(field).or_insert(value));
             }
             if let (Some(soft), true) = (budget["soft_budget"].as_f64(), budget["max_budget"].is_null()) {
-                verdicts.exact(of, "soft_budget", "Imported as a soft budget, which only warns");
-                key.insert("budget_total_nano_usd".to_owned(), nano(soft).into());
+                verdicts.add_exact(of, "soft_budget", "Imported as a soft budget, which only warns");
+                key.insert("budget_total_nano_usd".to_owned(), to_nano_usd(soft).into());
                 key.insert("soft_quotas".to_owned(), json!(["budget_total_nano_usd"]));
             }
         }
         for field in ["model_rpm_limit", "model_tpm_limit"] {
             if row["metadata"][field].is_object() {
-                verdicts.by_hand(
+                verdicts.add_manual(
                     of,
                     field,
                     "API keys have no per-model rate limits. Limit the model with `gateway model limits update`",
@@ -308,7 +308,7 @@ impl People {
             }
         }
         if row["model_max_budget"].as_object().is_some_and(|models| !models.is_empty()) {
-            verdicts.by_hand(
+            verdicts.add_manual(
                 of,
                 "model_max_budget",
                 "Set it with `gateway quota set key:NAME --models MODEL --budget-usd USD`",
@@ -323,22 +323,22 @@ impl People {
         row: &Value,
         (name, hash): (&str, &str),
         key: &mut Map<String, Value>,
-        verdicts: &mut Verdicts,
+        verdicts: &mut ImportReport,
     ) {
         for budget in row["budget_limits"].as_array().into_iter().flatten() {
             let duration = budget["budget_duration"].as_str();
             let (field, note) = window(duration);
             let Some(most) = budget["max_budget"].as_f64() else { continue };
-            key.insert(field.to_owned(), nano(most).into());
+            key.insert(field.to_owned(), to_nano_usd(most).into());
             match note {
-                None => verdicts.exact(&format!("key {name}"), "budget_limits", field),
-                Some(note) => verdicts.near(&format!("key {name}"), "budget_limits", note),
+                None => verdicts.add_exact(&format!("key {name}"), "budget_limits", field),
+                Some(note) => verdicts.add_approximate(&format!("key {name}"), "budget_limits", note),
             }
             let windows = source.rows("LiteLLM_BudgetWindowSpend").iter();
             let mut same =
                 windows.filter(|row| row["entity_id"] == hash && row["window_duration"].as_str() == duration);
             if let Some(spent) = same.find_map(|row| row["spend"].as_f64()).filter(|spent| *spent > 0.0) {
-                self.spent.push(json!({ "scope": format!("key:{name}"), "quota": field, "period": budget["reset_at"], "nano_usd": nano(spent) }));
+                self.spent.push(json!({ "scope": format!("key:{name}"), "quota": field, "period": budget["reset_at"], "nano_usd": to_nano_usd(spent) }));
             }
         }
     }
@@ -349,7 +349,8 @@ impl People {
         let spent = row["spend"].as_f64().filter(|spent| *spent > 0.0 && !row["max_budget"].is_null());
         if let Some(spent) = spent.filter(|_| limits.contains_key(field)) {
             let period = row["budget_reset_at"].as_str().unwrap_or_default();
-            self.spent.push(json!({ "scope": scope, "quota": field, "period": period, "nano_usd": nano(spent) }));
+            self.spent
+                .push(json!({ "scope": scope, "quota": field, "period": period, "nano_usd": to_nano_usd(spent) }));
         }
     }
 }
@@ -361,14 +362,14 @@ fn assign_team(
     teams: &[String],
     user: &mut Map<String, Value>,
     subject: &str,
-    verdicts: &mut Verdicts,
+    verdicts: &mut ImportReport,
 ) {
     // In LiteLLM, no team limits apply to a key without a team. Here, the limits of its user's team would
     // apply.
     let keys = source.rows("LiteLLM_VerificationToken").iter();
     let has_own = !teams.is_empty() && keys.filter(|key| key["user_id"] == id).any(|key| key["team_id"].is_null());
     if has_own {
-        verdicts.near(
+        verdicts.add_approximate(
             subject,
             "teams",
             "The user is not assigned to a team, so personal keys stay outside team limits. Team keys keep \
@@ -377,62 +378,64 @@ fn assign_team(
     } else if let Some(first) = teams.first() {
         user.insert("team".to_owned(), first.as_str().into());
         match teams.len() {
-            1 => verdicts.exact(subject, "teams", "Imported as the user's team"),
-            _ => {
-                verdicts.near(subject, "teams", "The user is assigned to the first team. API keys keep their own team")
-            }
+            1 => verdicts.add_exact(subject, "teams", "Imported as the user's team"),
+            _ => verdicts.add_approximate(
+                subject,
+                "teams",
+                "The user is assigned to the first team. API keys keep their own team",
+            ),
         }
     }
 }
 
 /// Reports how to restore a user's admin role, which is not imported.
-fn report_role(row: &Value, name: &str, subject: &str, verdicts: &mut Verdicts) {
+fn report_role(row: &Value, name: &str, subject: &str, verdicts: &mut ImportReport) {
     if row["user_role"] == "proxy_admin_viewer" {
-        verdicts.left_out(
+        verdicts.add_skipped(
             subject,
             "user_role",
             "Roles are not imported. For read-only access, assign the `auditor` role with `gateway user \
              update`",
         );
     } else if row["user_role"] == "proxy_admin" {
-        verdicts.by_hand(
+        verdicts.add_manual(
             subject,
             "user_role",
             format!(
                 "Run `gateway user update {} --role gateway_admin` to make this user an admin",
-                store::format::word(name)
+                store::format::shell_quote(name)
             ),
         );
     }
 }
 
 /// Imports a key's suspension, expiration time, tag and scopes.
-fn import_key_settings(row: &Value, key: &mut Map<String, Value>, subject: &str, verdicts: &mut Verdicts) {
+fn import_key_settings(row: &Value, key: &mut Map<String, Value>, subject: &str, verdicts: &mut ImportReport) {
     if row["blocked"] == true {
-        verdicts.exact(subject, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
+        verdicts.add_exact(subject, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
         key.insert("suspended".to_owned(), true.into());
     }
     if !row["expires"].is_null() {
-        verdicts.exact(subject, "expires", "Imported as the key's expiration time");
-        key.insert("expires_at".to_owned(), moment(&row["expires"]).into());
+        verdicts.add_exact(subject, "expires", "Imported as the key's expiration time");
+        key.insert("expires_at".to_owned(), utc_timestamp(&row["expires"]).into());
     }
     let tags = texts(&row["metadata"]["tags"]);
     if let Some(first) = tags.first() {
         key.insert("tag".to_owned(), first.as_str().into());
         match tags.len() {
-            1 => verdicts.exact(subject, "tags", "Imported as the key's tag"),
-            _ => verdicts.near(subject, "tags", "Each request has a single tag, so the first one is used"),
+            1 => verdicts.add_exact(subject, "tags", "Imported as the key's tag"),
+            _ => verdicts.add_approximate(subject, "tags", "Each request has a single tag, so the first one is used"),
         }
     }
     let routes = texts(&row["allowed_routes"]);
     if !routes.is_empty() && !routes.iter().any(|route| route.contains("llm_api") || route.contains("chat")) {
-        verdicts.near(subject, "allowed_routes", "The key can only list models");
+        verdicts.add_approximate(subject, "allowed_routes", "The key can only list models");
         key.insert("scopes".to_owned(), json!(["models"]));
     }
 }
 
 /// Imports the limit columns that all LiteLLM tables have in common.
-fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, verdicts: &mut Verdicts) {
+fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, verdicts: &mut ImportReport) {
     for (there, here) in [
         ("rpm_limit", "rpm"),
         ("tpm_limit", "tpm"),
@@ -440,7 +443,7 @@ fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, verdicts: &mut Ver
         ("max_parallel_requests", "concurrency"),
     ] {
         if let Some(most) = row[there].as_u64().filter(|most| *most > 0) {
-            verdicts.exact(of, there, here);
+            verdicts.add_exact(of, there, here);
             to.insert(here.to_owned(), most.into());
             // LiteLLM allows a whole minute's requests in one burst.
             if here == "rpm" {
@@ -450,26 +453,26 @@ fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, verdicts: &mut Ver
     }
     if let Some(most) = row["max_budget"].as_f64() {
         let (field, note) = window(row["budget_duration"].as_str());
-        to.insert(field.to_owned(), nano(most).into());
+        to.insert(field.to_owned(), to_nano_usd(most).into());
         match note {
-            None => verdicts.exact(of, "max_budget", field),
-            Some(note) => verdicts.near(of, "budget_duration", note),
+            None => verdicts.add_exact(of, "max_budget", field),
+            Some(note) => verdicts.add_approximate(of, "budget_duration", note),
         }
     }
 }
 
 /// Adds the UTC designator to a LiteLLM database timestamp, which is in UTC but has no zone.
-fn moment(value: &Value) -> String {
+fn utc_timestamp(value: &Value) -> String {
     let text = value.as_str().unwrap_or_default();
     if text.is_empty() || text.ends_with('Z') || text.contains('+') { text.to_owned() } else { format!("{text}Z") }
 }
 
 /// The names assigned so far, used to generate names that are valid and unique in the gateway.
 #[derive(Debug, Default)]
-struct Names(BTreeSet<String>);
+struct UniqueNames(BTreeSet<String>);
 
-impl Names {
-    fn of(&mut self, name: &str, id: &str) -> String {
+impl UniqueNames {
+    fn assign(&mut self, name: &str, id: &str) -> String {
         let may = |c: char| c.is_alphanumeric() || "-_.@: ',&()+#!".contains(c);
         let name: String =
             name.trim().chars().map(|c| if may(c) { c } else { '-' }).take(NAME_CHARS_MAX - 10).collect();

@@ -1,13 +1,13 @@
 //! Checks that the former names of access, usage and guardrail commands parse to the same commands as the current ones.
 
 use crate::Command;
-use crate::Run;
+use crate::TopLevelCommand;
 use crate::key::KeyCommand;
 use crate::users::{TeamCommand, UserCommand};
 use clap::Parser;
 use serde_json::json;
 
-fn parse(line: &str) -> Result<Run, clap::Error> {
+fn parse(line: &str) -> Result<TopLevelCommand, clap::Error> {
     Command::try_parse_from(std::iter::once("gateway").chain(line.split(' '))).map(|command| command.run)
 }
 
@@ -41,15 +41,16 @@ fn former_subcommands_and_flags_parse_like_the_current_ones() {
 #[test]
 fn a_new_name_is_positional_or_follows_the_former_flag() {
     for arguments in ["create app", "create --name app"] {
-        let Ok(Run::Key { run: KeyCommand::Create(key) }) = parse(&format!("key {arguments}")) else {
+        let Ok(TopLevelCommand::Key { run: KeyCommand::Create(key) }) = parse(&format!("key {arguments}")) else {
             panic!("key {arguments}")
         };
         assert_eq!(serde_json::to_value(key).unwrap(), json!({ "name": "app" }));
-        let Ok(Run::User { run: UserCommand::Create(user) }) = parse(&format!("user {arguments}")) else {
+        let Ok(TopLevelCommand::User { run: UserCommand::Create(user) }) = parse(&format!("user {arguments}")) else {
             panic!("user {arguments}")
         };
         assert_eq!(serde_json::to_value(user).unwrap(), json!({ "name": "app" }));
-        let Ok(Run::Team { run: TeamCommand::Create { name, .. } }) = parse(&format!("team {arguments}")) else {
+        let Ok(TopLevelCommand::Team { run: TeamCommand::Create { name, .. } }) = parse(&format!("team {arguments}"))
+        else {
             panic!("team {arguments}")
         };
         assert_eq!(name.as_str(), "app");

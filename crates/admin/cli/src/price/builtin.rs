@@ -1,6 +1,6 @@
 //! `gateway model price builtin`: the list prices that ship with the gateway.
 
-use super::display::listed;
+use super::display::render_list;
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
@@ -40,7 +40,7 @@ fn summary(status: &Value) -> String {
     let models = status["models"].as_array().into_iter().flatten().map(cell);
     let patterns: Vec<_> = models.filter(|model| model.contains('*')).collect();
     if !prices.is_empty() {
-        lines.push(listed(prices));
+        lines.push(render_list(prices));
     }
     if !patterns.is_empty() {
         lines.push(format!("Models that match these patterns use their own list price: {}", patterns.join(", ")));

@@ -5,24 +5,24 @@ use gateway_config::prices::{OPTIONAL_PRICES, PriceUnit};
 use serde_json::Value;
 
 /// The API field names of the three prices that every model has.
-const USUAL: [&str; 3] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k", "cached_input_nano_usd_per_1k"];
+const STANDARD_FIELDS: [&str; 3] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k", "cached_input_nano_usd_per_1k"];
 
 /// Formats a table of prices.
-pub(super) fn listed(prices: &[Value]) -> String {
+pub(super) fn render_list(prices: &[Value]) -> String {
     let rows = prices.iter().map(|price| {
-        let [input, output, cached] = usual(price);
+        let [input, output, cached] = standard_prices(price);
         let source = if price["imported"] == true { "catalog".to_owned() } else { cell(&price["source"]) };
         let source = if price["source"].is_null() { "no price".to_owned() } else { source };
         let source = price["as_of"].as_str().map_or(source, |date| format!("built-in ({date})"));
-        [cell(&price["model"]), input, output, cached, cell(&price["from"]), source, more(price)]
+        [cell(&price["model"]), input, output, cached, cell(&price["from"]), source, extra_prices(price)]
     });
     table(&["MODEL", "INPUT/M", "OUTPUT/M", "CACHED/M", "FROM", "SOURCE", "OTHER PRICES"], rows)
 }
 
 /// Formats the input, output and cached input prices in dollars per million tokens. Cached tokens without a separate
 /// price cost the same as other input tokens.
-pub(super) fn usual(price: &Value) -> [String; 3] {
-    let [input, output, cached] = USUAL.map(|field| dollars(&price[field]));
+pub(super) fn standard_prices(price: &Value) -> [String; 3] {
+    let [input, output, cached] = STANDARD_FIELDS.map(|field| dollars(&price[field]));
     [input, output, if cached == "$0" { "-".to_owned() } else { cached }]
 }
 
@@ -32,7 +32,7 @@ fn dollars(nano_per_1k: &Value) -> String {
 }
 
 /// Formats the parts of a price other than the three standard prices.
-pub(super) fn more(price: &Value) -> String {
+pub(super) fn extra_prices(price: &Value) -> String {
     let mut parts = Vec::new();
     if price["free"] == true {
         parts.push("free".to_owned());
@@ -48,7 +48,7 @@ pub(super) fn more(price: &Value) -> String {
         let class = rate["class"].as_str().filter(|class| *class != "standard");
         let above = rate["above_tokens"].as_u64().filter(|above| *above > 0).map(|above| format!("above {above}"));
         let when = class.map(str::to_owned).into_iter().chain(above).collect::<Vec<_>>().join(" ");
-        parts.push(format!("{when} {}/{}", dollars(&rate[USUAL[0]]), dollars(&rate[USUAL[1]])));
+        parts.push(format!("{when} {}/{}", dollars(&rate[STANDARD_FIELDS[0]]), dollars(&rate[STANDARD_FIELDS[1]])));
     }
     for field in &OPTIONAL_PRICES {
         let Some(value) = price[field.name].as_u64() else { continue };
@@ -83,9 +83,9 @@ mod tests {
     #[test]
     fn prices_are_shown_per_million_tokens() {
         let price = json!({ "model": "gpt", "input_nano_usd_per_1k": 2_500_000, "source": "database" });
-        assert!(listed(&[price]).ends_with("gpt    $2.5     -         -         -     database  -"));
+        assert!(render_list(&[price]).ends_with("gpt    $2.5     -         -         -     database  -"));
         let none = json!({ "model": "gpt", "from": null, "source": null });
-        assert!(listed(&[none]).ends_with("gpt    -        -         -         -     no price  -"));
+        assert!(render_list(&[none]).ends_with("gpt    -        -         -         -     no price  -"));
         assert_eq!(
             (decimal(1, 6), decimal(30_000_000, 6), decimal(0, 6)),
             ("0.000001".into(), "30".into(), "0".into())
@@ -101,6 +101,6 @@ mod tests {
         });
         let expected =
             "cache write $0.125, batch $0.05/$0.25, above 100000 $0.5/$0.000001, in a region 110%, web search $0.01";
-        assert_eq!(more(&price), expected);
+        assert_eq!(extra_prices(&price), expected);
     }
 }

@@ -1,11 +1,11 @@
 //! `gateway model price import`: selects the catalog models that the gateway needs, and imports their prices.
 
-use super::display::{more, usual};
+use super::display::{extra_prices, standard_prices};
 use crate::Context;
 use crate::client::Call;
-use crate::failure::{Failure, sentence};
+use crate::failure::{Failure, ensure_period};
 use crate::output::table;
-use crate::sheet::decoded;
+use crate::sheet::decode;
 use gateway_config::price_catalogue::{Catalogue, Selection, ServedModel};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The options of a price import.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Choice {
+pub(super) struct PriceImportOptions {
     pub(super) all: bool,
     pub(super) replace: bool,
     pub(super) dry_run: bool,
@@ -23,26 +23,26 @@ pub(super) struct Choice {
 
 /// The gateway's report of the models that it serves.
 #[derive(Debug, Deserialize)]
-struct Served {
+struct ServedModelsReport {
     served: Vec<ServedModel>,
     without_price: BTreeSet<String>,
 }
 
-pub(super) async fn run(context: &Context, file: &Path, choice: &Choice) -> Result<(), Failure> {
-    let wrong = |why: String| Failure::Usage(sentence(&format!("Could not import \"{}\": {why}", file.display())));
+pub(super) async fn run(context: &Context, file: &Path, choice: &PriceImportOptions) -> Result<(), Failure> {
+    let wrong = |why: String| Failure::Usage(ensure_period(&format!("Could not import \"{}\": {why}", file.display())));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    let text = decoded(&bytes).map_err(wrong)?;
-    let catalogue = Catalogue::of(&text).map_err(wrong)?;
+    let text = decode(&bytes).map_err(wrong)?;
+    let catalogue = Catalogue::parse(&text).map_err(wrong)?;
     let selection = if choice.all {
-        Selection::of_all(&catalogue).map_err(wrong)?
+        Selection::for_all(&catalogue).map_err(wrong)?
     } else {
         let answer: Value = context.client.json(Call::get(&["prices"])).await?;
-        let Ok(Served { served, without_price }) = serde_json::from_value(answer) else {
+        let Ok(ServedModelsReport { served, without_price }) = serde_json::from_value(answer) else {
             return Err(Failure::Refused(
                 "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
             ));
         };
-        let mut selection = Selection::of_served(&catalogue, &served).map_err(wrong)?;
+        let mut selection = Selection::for_served(&catalogue, &served).map_err(wrong)?;
         // Do not report models that already have a price.
         selection.not_found.retain(|model| without_price.contains(model));
         selection.at_nothing.retain(|model| without_price.contains(model));
@@ -67,14 +67,14 @@ pub(super) async fn run(context: &Context, file: &Path, choice: &Choice) -> Resu
 
 /// Asks the gateway to compare its prices with its configured catalog.
 pub(super) async fn update(context: &Context, accept: bool) -> Result<(), Failure> {
-    let client = context.client.patient(Duration::from_secs(90));
+    let client = context.client.with_min_timeout(Duration::from_secs(90));
     let answer: Value = client.json(Call::post(&["price-updates"], &json!({ "accept": accept }))).await?;
-    let choice = Choice { all: false, replace: false, dry_run: false };
+    let choice = PriceImportOptions { all: false, replace: false, dry_run: false };
     context.output.show(&answer, |answer| summary(answer, &choice))
 }
 
 /// Formats the result of an import.
-fn summary(answer: &Value, choice: &Choice) -> String {
+fn summary(answer: &Value, choice: &PriceImportOptions) -> String {
     let rows: Vec<&Value> = answer["changes"].as_array().into_iter().flatten().collect();
     let count = |change: &str| rows.iter().filter(|row| row["change"] == change).count();
     let shown = rows.iter().filter(|row| row["change"] != "unchanged").map(|row| {
@@ -82,8 +82,8 @@ fn summary(answer: &Value, choice: &Choice) -> String {
         let after = &row["catalogue"];
         let is_kept = row["change"] == "kept";
         let [input, output, cached] =
-            [0, 1, 2].map(|place| change(&usual(before)[place], &usual(after)[place], is_kept));
-        let more = if is_kept { more(before) } else { more(after) };
+            [0, 1, 2].map(|place| change(&standard_prices(before)[place], &standard_prices(after)[place], is_kept));
+        let more = if is_kept { extra_prices(before) } else { extra_prices(after) };
         [
             row["model"].as_str().unwrap_or("-").to_owned(),
             row["change"].as_str().unwrap_or("-").to_owned(),
@@ -115,7 +115,7 @@ fn summary(answer: &Value, choice: &Choice) -> String {
     ] {
         let names: Vec<&str> = answer[field].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         if !names.is_empty() {
-            said += &format!("\n{what}: {}", first(&names));
+            said += &format!("\n{what}: {}", truncate_list(&names));
         }
     }
     let not_taken = answer["not_taken"].as_object().into_iter().flatten();
@@ -127,10 +127,10 @@ fn summary(answer: &Value, choice: &Choice) -> String {
 }
 
 /// Formats the first few names, followed by the number of remaining names.
-fn first(names: &[&str]) -> String {
-    const SHOWN: usize = 10;
-    let shown = names[..names.len().min(SHOWN)].join(", ");
-    if names.len() > SHOWN { format!("{shown} and {} more", names.len() - SHOWN) } else { shown }
+fn truncate_list(names: &[&str]) -> String {
+    const LISTED_MAX: usize = 10;
+    let shown = names[..names.len().min(LISTED_MAX)].join(", ");
+    if names.len() > LISTED_MAX { format!("{shown} and {} more", names.len() - LISTED_MAX) } else { shown }
 }
 
 /// Formats a price change, or a kept price along with the catalog price.
@@ -160,7 +160,7 @@ mod tests {
             ],
             "not_found": ["llama"], "at_nothing": [], "not_taken": { "input_cost_per_audio_token": 2 },
         });
-        let said = summary(&answer, &Choice { all: false, replace: false, dry_run: true });
+        let said = summary(&answer, &PriceImportOptions { all: false, replace: false, dry_run: true });
         let rows: Vec<Vec<&str>> = said.lines().take(4).map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(rows[1], ["a", "new", "$2", "$5", "-", "-"]);
         assert_eq!(rows[2], ["b", "changed", "$2", "->", "$3", "$5", "-", "-"]);

@@ -6,16 +6,16 @@ use gateway_config::prices::{ImagePrice, Rate, ServiceClass};
 use serde_json::{Value, json};
 
 /// The factor between providers' prices per million tokens and the gateway's prices per thousand tokens.
-const THOUSANDS: u64 = 1_000;
+const THOUSANDS_PER_MILLION: u64 = 1_000;
 
 /// The options that make token prices optional.
-const WITHOUT_TOKENS: [&str; 7] =
+const NON_TOKEN_OPTIONS: [&str; 7] =
     ["free", "images", "image_usd", "minute_usd", "characters_usd_per_million", "page_usd", "request_usd"];
 
-const TEXT: &str = "Text token prices";
-const TOOLS: &str = "Tool prices";
-const MEDIA: &str = "Audio, image and video token prices";
-const UNITS: &str = "Per-unit prices";
+const TEXT_HEADING: &str = "Text token prices";
+const TOOLS_HEADING: &str = "Tool prices";
+const MEDIA_HEADING: &str = "Audio, image and video token prices";
+const UNITS_HEADING: &str = "Per-unit prices";
 
 #[derive(Debug, Args)]
 pub(crate) struct SetArgs {
@@ -26,9 +26,9 @@ pub(crate) struct SetArgs {
         long = "input-price",
         alias = "input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        required_unless_present_any = WITHOUT_TOKENS,
-        help_heading = TEXT
+        value_parser = parse_token_price,
+        required_unless_present_any = NON_TOKEN_OPTIONS,
+        help_heading = TEXT_HEADING
     )]
     input_usd_per_million: Option<u64>,
     /// Price in USD per million output tokens, e.g. 10.
@@ -36,9 +36,9 @@ pub(crate) struct SetArgs {
         long = "output-price",
         alias = "output-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        required_unless_present_any = WITHOUT_TOKENS,
-        help_heading = TEXT
+        value_parser = parse_token_price,
+        required_unless_present_any = NON_TOKEN_OPTIONS,
+        help_heading = TEXT_HEADING
     )]
     output_usd_per_million: Option<u64>,
     /// Price in USD per million input tokens read from the provider's prompt cache. Defaults to the input price.
@@ -46,8 +46,8 @@ pub(crate) struct SetArgs {
         long = "cached-input-price",
         alias = "cached-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = TEXT
+        value_parser = parse_token_price,
+        help_heading = TEXT_HEADING
     )]
     cached_input_usd_per_million: Option<u64>,
     /// Price in USD per million tokens written to the prompt cache. Defaults to the provider's standard rate for cache
@@ -56,8 +56,8 @@ pub(crate) struct SetArgs {
         long = "cache-write-price",
         alias = "cache-write-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = TEXT
+        value_parser = parse_token_price,
+        help_heading = TEXT_HEADING
     )]
     cache_write_usd_per_million: Option<u64>,
     /// Price in USD per million tokens written to the prompt cache with a TTL of one hour or longer.
@@ -65,36 +65,36 @@ pub(crate) struct SetArgs {
         long = "cache-write-1h-price",
         alias = "cache-write-1h-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = TEXT
+        value_parser = parse_token_price,
+        help_heading = TEXT_HEADING
     )]
     cache_write_1h_usd_per_million: Option<u64>,
     /// Prices that apply to long prompts or to a specific service tier, in USD per million tokens, e.g.
     /// `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`. Can be repeated.
-    #[arg(long = "rate", value_name = "RATE", value_parser = rate, help_heading = TEXT)]
+    #[arg(long = "rate", value_name = "RATE", value_parser = rate, help_heading = TEXT_HEADING)]
     rates: Vec<Rate>,
     /// Token price for requests to a regional endpoint, as a percentage of the standard price, e.g. 110.
-    #[arg(long, value_name = "N", help_heading = TEXT)]
+    #[arg(long, value_name = "N", help_heading = TEXT_HEADING)]
     region_percent: Option<u64>,
     /// Price in USD per call to the provider's web search tool, e.g. 0.01.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS_HEADING)]
     web_search_usd: Option<u64>,
     /// Price in USD per call to the provider's file search tool.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS_HEADING)]
     file_search_usd: Option<u64>,
     /// Price in USD per session of the provider's code execution tool. If the request sets a container size, the price is per GB.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS_HEADING)]
     code_run_usd: Option<u64>,
     /// Price in USD per Google Maps search.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS_HEADING)]
     maps_search_usd: Option<u64>,
     /// Price in USD per million audio input tokens.
     #[arg(
         long = "audio-input-price",
         alias = "audio-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     audio_input_usd_per_million: Option<u64>,
     /// Price in USD per million audio output tokens.
@@ -102,8 +102,8 @@ pub(crate) struct SetArgs {
         long = "audio-output-price",
         alias = "audio-output-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     audio_output_usd_per_million: Option<u64>,
     /// Price in USD per million cached audio input tokens.
@@ -111,8 +111,8 @@ pub(crate) struct SetArgs {
         long = "cached-audio-input-price",
         alias = "cached-audio-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     cached_audio_input_usd_per_million: Option<u64>,
     /// Price in USD per million image input tokens.
@@ -120,8 +120,8 @@ pub(crate) struct SetArgs {
         long = "image-input-price",
         alias = "image-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     image_input_usd_per_million: Option<u64>,
     /// Price in USD per million image output tokens.
@@ -129,8 +129,8 @@ pub(crate) struct SetArgs {
         long = "image-output-price",
         alias = "image-output-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     image_output_usd_per_million: Option<u64>,
     /// Price in USD per million cached image input tokens.
@@ -138,8 +138,8 @@ pub(crate) struct SetArgs {
         long = "cached-image-input-price",
         alias = "cached-image-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     cached_image_input_usd_per_million: Option<u64>,
     /// Price in USD per million video input tokens.
@@ -147,8 +147,8 @@ pub(crate) struct SetArgs {
         long = "video-input-price",
         alias = "video-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     video_input_usd_per_million: Option<u64>,
     /// Price in USD per million video output tokens.
@@ -156,8 +156,8 @@ pub(crate) struct SetArgs {
         long = "video-output-price",
         alias = "video-output-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     video_output_usd_per_million: Option<u64>,
     /// Price in USD per million audio or image input tokens, used when no more specific price is set.
@@ -165,8 +165,8 @@ pub(crate) struct SetArgs {
         long = "media-input-price",
         alias = "media-input-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     media_input_usd_per_million: Option<u64>,
     /// Price in USD per million audio, image or video output tokens, used when no more specific price is set.
@@ -174,29 +174,29 @@ pub(crate) struct SetArgs {
         long = "media-output-price",
         alias = "media-output-usd-per-million",
         value_name = "USD",
-        value_parser = per_1k,
-        help_heading = MEDIA
+        value_parser = parse_token_price,
+        help_heading = MEDIA_HEADING
     )]
     media_output_usd_per_million: Option<u64>,
     /// Price in USD per generated image, e.g. 0.04.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS_HEADING)]
     image_usd: Option<u64>,
     /// Price in USD per generated image of a given size or quality, e.g. `size=1792x1024,quality=hd,usd=0.12`. Can be
     /// repeated.
-    #[arg(long = "image-price", value_name = "PRICE", value_parser = image_price, help_heading = UNITS)]
+    #[arg(long = "image-price", value_name = "PRICE", value_parser = image_price, help_heading = UNITS_HEADING)]
     images: Vec<ImagePrice>,
     /// Price in USD per minute of transcribed audio, e.g. 0.006.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS_HEADING)]
     minute_usd: Option<u64>,
     /// Price in USD per million characters of text-to-speech input, e.g. 15.
-    #[arg(long, value_name = "USD", value_parser = per_1k, help_heading = UNITS)]
+    #[arg(long, value_name = "USD", value_parser = parse_token_price, help_heading = UNITS_HEADING)]
     characters_usd_per_million: Option<u64>,
     /// Price in USD per processed document page.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS_HEADING)]
     page_usd: Option<u64>,
     /// Price in USD per request for reranking, scoring, classification or moderation. For Cohere, this is the price per
     /// search unit.
-    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS_HEADING)]
     request_usd: Option<u64>,
     /// Mark the model as free.
     #[arg(long, conflicts_with_all = ["input_usd_per_million", "output_usd_per_million", "cached_input_usd_per_million", "rates"])]
@@ -252,9 +252,13 @@ impl SetArgs {
 }
 
 /// Parses dollars per million tokens into nano-USD per thousand tokens. `0` and `none` mean no charge.
-pub(crate) fn per_1k(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_token_price(text: &str) -> Result<u64, String> {
     let nano = fee(text)?;
-    if nano % THOUSANDS == 0 { Ok(nano / THOUSANDS) } else { Err("must have at most six decimal places".to_owned()) }
+    if nano % THOUSANDS_PER_MILLION == 0 {
+        Ok(nano / THOUSANDS_PER_MILLION)
+    } else {
+        Err("must have at most six decimal places".to_owned())
+    }
 }
 
 /// Parses dollars into nano-USD. `0` and `none` mean no charge.
@@ -272,7 +276,7 @@ fn rate(text: &str) -> Result<Rate, String> {
             part.split_once('=').ok_or_else(|| format!("`{part}` must have the form NAME=VALUE, e.g. `input=5`"))?;
         let name = name.trim();
         let value = value.trim();
-        let price = || per_1k(value).map_err(|problem| format!("{name}: {problem}"));
+        let price = || parse_token_price(value).map_err(|problem| format!("{name}: {problem}"));
         match name {
             "above" => {
                 rate.above_tokens =
@@ -329,8 +333,11 @@ mod tests {
 
     #[test]
     fn prices_are_specified_per_million_tokens() {
-        assert_eq!((per_1k("2.5"), per_1k("0.000001"), per_1k("0")), (Ok(2_500_000), Ok(1), Ok(0)));
-        assert!(per_1k("0.0000001").is_err() && per_1k("-1").is_err());
+        assert_eq!(
+            (parse_token_price("2.5"), parse_token_price("0.000001"), parse_token_price("0")),
+            (Ok(2_500_000), Ok(1), Ok(0))
+        );
+        assert!(parse_token_price("0.0000001").is_err() && parse_token_price("-1").is_err());
         assert_eq!((fee("0.01"), fee("0")), (Ok(10_000_000), Ok(0)));
     }
 

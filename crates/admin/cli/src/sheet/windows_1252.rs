@@ -13,20 +13,20 @@ const WINDOWS_1252: [char; 32] = [
 ];
 
 /// Symbols whose bytes are letters in other encodings. A letter right after one suggests another encoding.
-const NO_BEGINNING: &str = "£¤¥¦¨¯³¹¸¼½¾ƒ•";
+const SUSPECT_SYMBOLS: &str = "£¤¥¦¨¯³¹¸¼½¾ƒ•";
 
 /// Decodes a file as Windows-1252.
 ///
 /// # Errors
 ///
 /// Returns an error if a line appears to use another encoding. The error identifies the first such line.
-pub(in super::super) fn western(bytes: &[u8]) -> Result<String, String> {
+pub(in super::super) fn decode_windows_1252(bytes: &[u8]) -> Result<String, String> {
     let letter = |&byte: &u8| match byte {
         0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
         _ => char::from(byte),
     };
     let text: String = bytes.iter().map(letter).collect();
-    match (1..).zip(text.lines()).find(|(_, line)| is_other(line)) {
+    match (1..).zip(text.lines()).find(|(_, line)| is_other_encoding(line)) {
         None => Ok(text),
         Some((number, _)) => Err(format!("line {number} is not valid UTF-8, UTF-16 or Windows-1252")),
     }
@@ -34,12 +34,12 @@ pub(in super::super) fn western(bytes: &[u8]) -> Result<String, String> {
 
 /// Returns whether a line is implausible in a Western language: it has four consecutive non-ASCII letters, an
 /// unassigned byte, or a symbol at the start of a word.
-fn is_other(line: &str) -> bool {
+fn is_other_encoding(line: &str) -> bool {
     let mut runs = line.split(|c: char| !c.is_alphabetic() || c.is_ascii());
     let mut pairs = line.chars().zip(line.chars().skip(1));
     runs.any(|run| run.chars().count() > 3)
         || line.chars().any(|c| ('\u{80}'..'\u{a0}').contains(&c))
-        || pairs.any(|(sign, next)| NO_BEGINNING.contains(sign) && next.is_alphabetic())
+        || pairs.any(|(sign, next)| SUSPECT_SYMBOLS.contains(sign) && next.is_alphabetic())
 }
 
 #[cfg(test)]
@@ -48,10 +48,13 @@ mod tests {
 
     #[test]
     fn western_names_decode_and_others_are_rejected_with_their_line() {
-        assert_eq!(western(b"Ren\xe9e M\xfcller\n\x93O\x92Brien\x94\n").unwrap(), "Renée Müller\n“O’Brien”\n");
+        assert_eq!(
+            decode_windows_1252(b"Ren\xe9e M\xfcller\n\x93O\x92Brien\x94\n").unwrap(),
+            "Renée Müller\n“O’Brien”\n"
+        );
         // Иван in Windows-1251, Łukasz in Windows-1250, a name in Shift JIS.
         for other in [&b"\xc8\xe2\xe0\xed"[..], b"\xa3ukasz", b"\x8eR\x93c\x91\xbe\x98Y\x81@"] {
-            let error = western(&[b"name\n", other].concat()).unwrap_err();
+            let error = decode_windows_1252(&[b"name\n", other].concat()).unwrap_err();
             assert!(error.starts_with("line 2 is not valid UTF-8"), "{error}");
         }
     }

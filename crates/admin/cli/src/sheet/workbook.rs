@@ -1,11 +1,11 @@
 //! Reads native spreadsheet files from Excel (.xlsx, .xls, .xlsb) and `LibreOffice` (.ods).
 
-use super::{Sheet, head_of};
+use super::{Sheet, parse_header};
 use calamine::{Data, DataRef, Reader, Sheets, Xlsx, XlsxError, open_workbook_auto_from_rs};
 use std::io::Cursor;
 
 /// The magic bytes of ZIP archives and of older Excel files.
-const BEGINNINGS: [&[u8]; 2] = [b"PK\x03\x04", &[0xd0, 0xcf, 0x11, 0xe0]];
+const MAGIC_BYTES: [&[u8]; 2] = [b"PK\x03\x04", &[0xd0, 0xcf, 0x11, 0xe0]];
 
 /// The maximum number of cells in a sheet. A compressed file can be small no matter how many cells it contains.
 const CELLS_MAX: usize = 20_000_000;
@@ -13,8 +13,8 @@ const CELLS_MAX: usize = 20_000_000;
 /// The most text in one sheet of an .xlsx file, which stores a repeated text only once.
 const TEXT_BYTES_MAX: usize = 256 << 20;
 
-pub(super) fn is_one(bytes: &[u8]) -> bool {
-    BEGINNINGS.iter().any(|beginning| bytes.starts_with(beginning))
+pub(super) fn is_workbook(bytes: &[u8]) -> bool {
+    MAGIC_BYTES.iter().any(|beginning| bytes.starts_with(beginning))
 }
 
 /// Measures a sheet cell by cell, before the library allocates the rectangle around its cells and copies its shared texts.
@@ -74,7 +74,7 @@ pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
         for (line, row) in (first..).zip(range.rows()) {
             let cells: Vec<String> = row.iter().map(text).collect();
             if head.is_none() {
-                head = head_of(cells.iter().map(String::as_str), column).transpose()?;
+                head = parse_header(cells.iter().map(String::as_str), column).transpose()?;
             } else if cells.iter().any(|cell| !cell.is_empty()) {
                 rows.push((line, cells));
             }
@@ -120,7 +120,7 @@ mod tests {
         sheet.write(5, 2, 1.125).unwrap();
         sheet.write(5, 3, 1_000).unwrap();
         let bytes = book.save_to_buffer().unwrap();
-        assert!(is_one(&bytes));
+        assert!(is_workbook(&bytes));
         let read = read(bytes, "name").unwrap();
         assert_eq!(read.head, ["name", "budget_usd", "rpm"]);
         assert_eq!(read.rows, [(6, ["Ren\u{e9}e", "1.1250", "1000"].map(str::to_owned).to_vec())]);

@@ -24,10 +24,10 @@ pub(crate) enum Vendor {
 
 /// The column names, grouped by meaning. For days, costs and items, the first column available is used. Token columns
 /// are combined.
-const DAY: [&str; 4] = ["start_time", "usage_date_utc", "date", "usage_date"];
-const COST: [&str; 5] = ["amount_value", "cost_usd", "unrounded_subtotal_($)", "subtotal_($)", "cost_($)"];
-const ITEM: [&str; 4] = ["line_item", "model", "model_version", "sku_description"];
-const TOKENS: [&str; 9] = [
+const DAY_COLUMNS: [&str; 4] = ["start_time", "usage_date_utc", "date", "usage_date"];
+const COST_COLUMNS: [&str; 5] = ["amount_value", "cost_usd", "unrounded_subtotal_($)", "subtotal_($)", "cost_($)"];
+const ITEM_COLUMNS: [&str; 4] = ["line_item", "model", "model_version", "sku_description"];
+const TOKEN_COLUMNS: [&str; 9] = [
     "quantity",
     "usage_amount",
     "input_tokens",
@@ -66,16 +66,16 @@ pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<Line>, Failure> {
 
 fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
     let at = |name: &str| head.iter().position(|column| column == name);
-    let day_at = DAY.into_iter().find_map(at).ok_or("the file has no date column")?;
-    let cost_at = COST.into_iter().find_map(at);
+    let day_at = DAY_COLUMNS.into_iter().find_map(at).ok_or("the file has no date column")?;
+    let cost_at = COST_COLUMNS.into_iter().find_map(at);
     if cost_at.is_none() && head.iter().any(|column| column.contains("subtotal")) {
         return Err("the costs are not in US dollars, the only supported currency".to_owned());
     }
     let column =
         |at: Option<usize>| rows.iter().filter_map(move |(_, row)| Some(row.get(at?)?.trim_matches(['$', '-', ' '])));
-    let numbers = || TOKENS.into_iter().map(at).chain([cost_at]).flat_map(column);
-    let decimal = sheet::decimal_sign(column(cost_at)).or_else(|| sheet::decimal_sign(numbers()));
-    let day_form = day_form(column(Some(day_at)))?;
+    let numbers = || TOKEN_COLUMNS.into_iter().map(at).chain([cost_at]).flat_map(column);
+    let decimal = sheet::decimal_separator(column(cost_at)).or_else(|| sheet::decimal_separator(numbers()));
+    let day_form = infer_date_format(column(Some(day_at)))?;
     let mut all: BTreeMap<(Date, String), Line> = BTreeMap::new();
     for (line, row) in rows {
         let text =
@@ -86,18 +86,18 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
             ["gemini", "vertex", "generative"].iter().any(|word| cell("service_description").contains(word));
         // Skip the totals and taxes below the table, which have no day, and cloud services other than models.
         let Some(day) = text(Some(day_at))
-            .filter(|day| !sheet::is_sum(day) && (is_of_models || at("service_description").is_none()))
+            .filter(|day| !sheet::is_total_label(day) && (is_of_models || at("service_description").is_none()))
         else {
             continue;
         };
-        let day = day_of(day, day_form).ok_or_else(|| wrong(format!("\"{day}\" is not a valid date")))?;
+        let day = parse_day(day, day_form).ok_or_else(|| wrong(format!("\"{day}\" is not a valid date")))?;
         if !["", "usd"].contains(&&*cell("amount_currency")) {
             return Err(wrong("the cost is not in US dollars, the only supported currency".to_owned()));
         }
         let cost = text(cost_at).map(|cell| number(cell, decimal)).transpose().map_err(wrong)?;
         let is_of_tokens =
             ["quantity_unit", "usage_unit"].iter().all(|unit| ["", "tokens", "count"].contains(&&*cell(unit)));
-        let tokens = TOKENS
+        let tokens = TOKEN_COLUMNS
             .into_iter()
             .filter_map(|name| text(at(name)))
             .filter(|_| is_of_tokens)
@@ -113,8 +113,13 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
             if cell("batch") == "true" { "batch" } else { "" }
         );
         let class = ["batch", "priority", "flex"].into_iter().find(|class| said.contains(class));
-        let item =
-            ITEM.into_iter().find_map(|name| text(at(name))).into_iter().chain(class).collect::<Vec<_>>().join(", ");
+        let item = ITEM_COLUMNS
+            .into_iter()
+            .find_map(|name| text(at(name)))
+            .into_iter()
+            .chain(class)
+            .collect::<Vec<_>>()
+            .join(", ");
         let sum =
             all.entry((day, item.clone())).or_insert_with(|| Line { day: day.to_string(), item, ..Line::default() });
         let cost = cost.map(|dollars| (dollars * 1e9).round() as i64);
@@ -148,21 +153,21 @@ fn count(cell: &str, decimal: Option<char>) -> Result<u64, String> {
 }
 
 /// Infers the format of dates with slashes. Fails if the dates fit more than one format.
-fn day_form<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static str, String> {
+fn infer_date_format<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static str, String> {
     let days: Vec<&str> = days.filter(|day| day.contains('/')).collect();
     let mut forms = ["%m/%d/%Y", "%d/%m/%Y", "%Y/%m/%d"]
         .into_iter()
-        .filter(|form| days.iter().all(|day| day_of(day, form).is_some()));
+        .filter(|form| days.iter().all(|day| parse_day(day, form).is_some()));
     match (days.first(), forms.next(), forms.next()) {
         (Some(day), Some(_), Some(_)) => Err(format!("the date \"{day}\" is ambiguous; use the format YYYY-MM-DD")),
         (_, form, _) => Ok(form.unwrap_or("%m/%d/%Y")),
     }
 }
 
-fn day_of(cell: &str, with_slashes: &str) -> Option<Date> {
+fn parse_day(cell: &str, with_slashes: &str) -> Option<Date> {
     let day = cell.split([' ', 'T']).next()?;
     let written = ["%Y-%m-%d", "%d.%m.%Y", with_slashes].into_iter().find_map(|form| Date::strptime(form, day).ok());
-    let of_seconds = || store::usage::date_of(count(cell, None).ok()? / 86_400);
+    let of_seconds = || store::usage::date_from_day(count(cell, None).ok()? / 86_400);
     written.or_else(of_seconds).filter(|day| day.year() >= 2000)
 }
 
@@ -170,7 +175,7 @@ fn day_of(cell: &str, with_slashes: &str) -> Option<Date> {
 mod tests {
     use super::*;
 
-    fn of(vendor: Vendor, text: &str) -> Result<Vec<String>, String> {
+    fn parse_invoice(vendor: Vendor, text: &str) -> Result<Vec<String>, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
         let shown = |line: &Line| format!("{} {} {:?} {:?}", line.day, line.item, line.cost_nano_usd, line.tokens);
@@ -181,12 +186,18 @@ mod tests {
     fn each_providers_export_is_parsed() {
         let openai = "start_time,end_time,amount_value,amount_currency,quantity,quantity_unit,line_item\n1795392000,1,,,,,\n\
                       1795392000,1,0E-6176,usd,0.0,tokens,\"gpt-5, input\"\n1795392000,1,1.250000000000000000000,usd,1000.0,tokens,\"gpt-5, input\"\n";
-        assert_eq!(of(Vendor::Openai, openai).unwrap(), ["2026-11-23 gpt-5, input Some(1250000000) Some(1000)"]);
+        assert_eq!(
+            parse_invoice(Vendor::Openai, openai).unwrap(),
+            ["2026-11-23 gpt-5, input Some(1250000000) Some(1000)"]
+        );
         let google = "Date,Service description,SKU description,Usage amount,Usage unit,Cost ($),Unrounded subtotal ($)\n\
                       2026-11-23,Gemini API,gemini 3 flash,\"1,200,000\",count,0.6,0.604\n2026-11-23,Cloud Storage,Disks,5,gibibyte,1,1\n,,,,,Tax,0.1\n";
-        assert_eq!(of(Vendor::Google, google).unwrap(), ["2026-11-23 gemini 3 flash Some(604000000) Some(1200000)"]);
-        assert!(of(Vendor::Google, &google.replace('$', "€")).unwrap_err().contains("not in US dollars"));
-        assert!(of(Vendor::Anthropic, google).unwrap_err().contains("of the Claude Console"));
+        assert_eq!(
+            parse_invoice(Vendor::Google, google).unwrap(),
+            ["2026-11-23 gemini 3 flash Some(604000000) Some(1200000)"]
+        );
+        assert!(parse_invoice(Vendor::Google, &google.replace('$', "€")).unwrap_err().contains("not in US dollars"));
+        assert!(parse_invoice(Vendor::Anthropic, google).unwrap_err().contains("of the Claude Console"));
     }
 
     #[test]
@@ -197,11 +208,15 @@ mod tests {
             "usage_date_utc\tmodel\tusage_type\tcost_usd\n11/23/2026\tClaude\tbatch\t$1,200.50\n",
         ] {
             assert_eq!(
-                of(Vendor::Anthropic, text).unwrap(),
+                parse_invoice(Vendor::Anthropic, text).unwrap(),
                 ["2026-11-23 Claude, batch Some(1200500000000) None"],
                 "{text}"
             );
         }
-        assert!(of(Vendor::Anthropic, "usage_date_utc,cost_usd\n11/03/2026,1\n").unwrap_err().contains("is ambiguous"));
+        assert!(
+            parse_invoice(Vendor::Anthropic, "usage_date_utc,cost_usd\n11/03/2026,1\n")
+                .unwrap_err()
+                .contains("is ambiguous")
+        );
     }
 }

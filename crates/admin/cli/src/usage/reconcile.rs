@@ -15,12 +15,13 @@ pub(crate) struct ReconcileArgs {
     /// Provider that issued the invoice.
     #[arg(value_enum, ignore_case = true)]
     vendor: Vendor,
-    /// Daily cost report exported from the provider. You can also pass the provider's usage report. Its token counts
-    /// help distinguish price differences from missing requests.
+    /// Daily cost report exported from the provider. You can also pass the provider's usage report. The token counts in
+    /// that report help show whether a cost difference comes from prices or from missing requests.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Targets that are billed to this provider account. Defaults to the targets that use the provider's public URL. If
-    /// no target uses that URL, defaults to all targets that serve the models on the invoice.
+    /// Targets (provider endpoints) that are billed to the provider account on the invoice. Defaults to the targets
+    /// that use the provider's public URL. If no target uses that URL, defaults to all targets that serve the models on
+    /// the invoice.
     #[arg(long = "provider", value_name = "TARGET,..", value_delimiter = ',')]
     providers: Vec<String>,
     /// Time zone of the invoice's dates [default: UTC, or America/Los_Angeles for Google].
@@ -46,8 +47,8 @@ impl ReconcileArgs {
         }
         let body =
             json!({ "vendor": self.vendor, "providers": self.providers, "time_zone": self.time_zone, "lines": lines });
-        let found: Value = context.client.json(Call::post(&["usage", "reconcile"], &body).patient()).await?;
-        context.output.show(&found, |found| described(found, self.all))?;
+        let found: Value = context.client.json(Call::post(&["usage", "reconcile"], &body).with_long_timeout()).await?;
+        context.output.show(&found, |found| render(found, self.all))?;
         if found["agree"] == true {
             Ok(())
         } else {
@@ -58,7 +59,7 @@ impl ReconcileArgs {
     }
 }
 
-fn described(found: &Value, all: bool) -> String {
+fn render(found: &Value, all: bool) -> String {
     let amounts = |of: &Value| {
         let [billed, booked] = ["billed_nano_usd", "booked_nano_usd"].map(|name| of[name].as_i64().unwrap_or(0));
         [billed, booked, billed.saturating_sub(booked)].map(signed_money)

@@ -2,7 +2,7 @@
 
 use super::TOTAL_COLUMNS;
 use crate::failure::Failure;
-use crate::output::{plain, table};
+use crate::output::{sanitize, table};
 use base::format::{count, signed_money};
 
 /// Converts a CSV report to a table. The columns before `calls` identify each row's group.
@@ -40,7 +40,7 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
         for (total, sum) in total.iter_mut().zip(&sums) {
             *total = total.saturating_add(*sum);
         }
-        lines.push(line(of.map(|of| if of.is_empty() { "-".to_owned() } else { plain(of) }).collect(), &sums));
+        lines.push(line(of.map(|of| if of.is_empty() { "-".to_owned() } else { sanitize(of) }).collect(), &sums));
     }
     lines.push(line((0..things).map(|place| if place == 0 { "Total" } else { "" }.to_owned()).collect(), &total));
     let titles: Vec<String> = head.iter().take(things).map(str::to_uppercase).collect();

@@ -1,6 +1,6 @@
 //! `gateway user sync`: synchronizes users and their spend limits with a spreadsheet, which is the source of truth.
 
-use super::users_of;
+use super::parse_users;
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The timeout for the sync, which writes thousands of users in one transaction.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
 pub(crate) struct SyncArgs {
@@ -36,9 +36,9 @@ pub(crate) struct SyncArgs {
 impl SyncArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let Sheet { head, rows } = sheet::read(&self.file, "name")?;
-        let (users, mut refused) = users_of(&head, &rows);
+        let (users, mut refused) = parse_users(&head, &rows);
         let bodies: Vec<&Value> = users.iter().map(|(_, user)| user).collect();
-        let client = context.client.patient(WRITTEN_WITHIN);
+        let client = context.client.with_min_timeout(SYNC_TIMEOUT);
         let body =
             |dry_run: bool| json!({ "users": bodies, "suspend_missing": self.suspend_missing, "dry_run": dry_run });
         let planned: Value = client.json(Call::put(&["people"], &body(true))).await?;
@@ -61,13 +61,13 @@ impl SyncArgs {
             };
         }
         if !changes.is_empty() {
-            context.output.say(&preview(&shown))?;
+            context.output.progress(&preview(&shown))?;
             let warning = format!("This changes the {} listed above", plural(changes.len() as u64, "user"));
             context.confirm(&warning, &changes.len().to_string())?;
         }
         let done: Value = client.json(Call::put(&["people"], &body(false))).await?;
         let keys = match &self.keys {
-            Some(path) => Some(make_keys(context, path, &bodies).await?),
+            Some(path) => Some(create_keys(context, path, &bodies).await?),
             None => None,
         };
         let result = json!({ "changes": changes, "same": done["same"], "refused": [], "done": true, "keys": keys });
@@ -135,7 +135,7 @@ fn preview(shown: &Value) -> String {
 }
 
 /// Creates a key for each user in the sheet who has none. Returns the number of keys created.
-async fn make_keys(context: &Context, path: &Path, people: &[&Value]) -> Result<usize, Failure> {
+async fn create_keys(context: &Context, path: &Path, people: &[&Value]) -> Result<usize, Failure> {
     let wrong = |error: std::io::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
     // Create the file before any key. An existing file is rejected because other users may be able to read it.
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(wrong)?;

@@ -3,11 +3,11 @@
 //! A conversation may have started with another model, and the client keeps that model's IDs, signatures and empty
 //! turns. Images may also have the wrong media type. All other requests are forwarded unchanged.
 
-use crate::adapt::shorter;
-use crate::fields::{At, Members, elements};
+use crate::adapt::sanitize_name;
+use crate::fields::{JsonNode, Members, elements};
 use crate::json;
 use crate::json_writer::{Array, Object, array_text, object_text, quoted};
-use crate::part_repair::right_label;
+use crate::part_repair::correct_media_type;
 use crate::schema::with_properties;
 use aho_corasick::packed::Searcher;
 use std::borrow::Cow;
@@ -17,11 +17,11 @@ use std::sync::LazyLock;
 const CALL_ID_MAX: usize = 64;
 
 /// Returns a repaired request that Claude accepts, or `None` if no repair is needed.
-pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
-    if !may_be_refused(body) {
+pub(crate) fn repair_request(body: &[u8]) -> Option<Vec<u8>> {
+    if !may_be_rejected(body) {
         return None;
     }
-    let Members(members) = Members::of_body(body)?;
+    let Members(members) = Members::from_body(body)?;
     let mut is_changed = false;
     let written = object_text(|o| {
         for (name, raw) in &members {
@@ -36,7 +36,11 @@ pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
                 name,
                 &array_text(|array| {
                     for (at, element) in list.iter().enumerate() {
-                        is_changed |= if is_turns { turn(array, element, at == last) } else { tool(array, element) };
+                        is_changed |= if is_turns {
+                            repair_turn(array, element, at == last)
+                        } else {
+                            repair_tool(array, element)
+                        };
                     }
                 }),
             );
@@ -46,10 +50,10 @@ pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// A field that Claude may reject, paired with a predicate that checks the start of its value.
-type Suspect = (&'static str, fn(&[u8]) -> bool);
-const SUSPECTS: [Suspect; 6] = [
+type SuspectField = (&'static str, fn(&[u8]) -> bool);
+const SUSPECT_FIELDS: [SuspectField; 6] = [
     ("\"signature\"", |value| value.starts_with(b"\"\"")),
-    ("\"tool_use_id\"", is_odd_id),
+    ("\"tool_use_id\"", is_invalid_id),
     ("\"text\"", may_be_blank),
     ("\"content\"", may_be_blank),
     ("\"media_type\"", |value| value.starts_with(b"\"image/")),
@@ -61,14 +65,14 @@ const ROLES: [&str; 2] = ["\"assistant\"", "\"user\""];
 
 /// Returns whether a quick scan of field names and value prefixes finds anything that Claude may reject. Most requests
 /// have no match.
-fn may_be_refused(body: &[u8]) -> bool {
+fn may_be_rejected(body: &[u8]) -> bool {
     // Search for all patterns in one pass. The searcher is unavailable on processors without SIMD instructions.
-    static WORDS: LazyLock<Option<Searcher>> =
-        LazyLock::new(|| Searcher::new(SUSPECTS.map(|(name, _)| name).into_iter().chain(ROLES)));
-    let Some(words) = &*WORDS else { return true };
+    static SEARCHER: LazyLock<Option<Searcher>> =
+        LazyLock::new(|| Searcher::new(SUSPECT_FIELDS.map(|(name, _)| name).into_iter().chain(ROLES)));
+    let Some(words) = &*SEARCHER else { return true };
     let mut goes_on = false;
     for word in words.find_iter(body) {
-        let Some((_, is_suspect)) = SUSPECTS.get(word.pattern().as_usize()) else {
+        let Some((_, is_suspect)) = SUSPECT_FIELDS.get(word.pattern().as_usize()) else {
             goes_on = body[word.range()] == *ROLES[0].as_bytes();
             continue;
         };
@@ -80,7 +84,7 @@ fn may_be_refused(body: &[u8]) -> bool {
     goes_on
 }
 
-fn is_odd_id(value: &[u8]) -> bool {
+fn is_invalid_id(value: &[u8]) -> bool {
     let id = value.get(1..).unwrap_or_default().split(|byte| *byte == b'"').next().unwrap_or_default();
     !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) || id.len() > CALL_ID_MAX
 }
@@ -98,8 +102,8 @@ fn may_be_blank(value: &[u8]) -> bool {
 }
 
 /// Writes a repaired turn, or omits the turn if no content remains. Returns whether the turn changed.
-fn turn(array: &mut Array<'_>, turn: &At<'_>, is_last: bool) -> bool {
-    let Some(Members(members)) = Members::of(turn.raw) else {
+fn repair_turn(array: &mut Array<'_>, turn: &JsonNode<'_>, is_last: bool) -> bool {
+    let Some(Members(members)) = Members::parse(turn.raw) else {
         array.raw(turn.raw);
         return false;
     };
@@ -109,37 +113,37 @@ fn turn(array: &mut Array<'_>, turn: &At<'_>, is_last: bool) -> bool {
         return false;
     };
     let written = match elements("content", content) {
-        Ok(parts) => self::parts(&parts, Within::Turn { is_unfinished }),
-        Err(_) => text(content, is_unfinished),
+        Ok(parts) => self::repair_parts(&parts, PartContainer::Turn { is_unfinished }),
+        Err(_) => repair_text(content, is_unfinished),
     };
     match &written {
-        Written::Same => array.raw(turn.raw),
-        Written::Nothing => {}
-        Written::Other(content) => array.object(|o| replace(o, &members, "content", content)),
+        RepairOutcome::Same => array.raw(turn.raw),
+        RepairOutcome::Nothing => {}
+        RepairOutcome::Other(content) => array.object(|o| replace(o, &members, "content", content)),
     }
-    !matches!(written, Written::Same)
+    !matches!(written, RepairOutcome::Same)
 }
 
 /// The result of repairing a value.
-enum Written {
+enum RepairOutcome {
     Same,
     Nothing,
     Other(String),
 }
 
-fn text(raw: &str, is_unfinished: bool) -> Written {
-    let Some(text) = json::string(raw) else { return Written::Same };
+fn repair_text(raw: &str, is_unfinished: bool) -> RepairOutcome {
+    let Some(text) = json::string(raw) else { return RepairOutcome::Same };
     let kept = text.trim_end();
     match () {
-        () if kept.is_empty() => Written::Nothing,
-        () if is_unfinished && kept.len() < text.len() => Written::Other(quoted(kept)),
-        () => Written::Same,
+        () if kept.is_empty() => RepairOutcome::Nothing,
+        () if is_unfinished && kept.len() < text.len() => RepairOutcome::Other(quoted(kept)),
+        () => RepairOutcome::Same,
     }
 }
 
 /// The container of a list of content parts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Within {
+enum PartContainer {
     Turn {
         is_unfinished: bool,
     },
@@ -147,19 +151,19 @@ enum Within {
     Result,
 }
 
-fn parts(parts: &[At<'_>], within: Within) -> Written {
-    let is_unfinished = within == Within::Turn { is_unfinished: true };
+fn repair_parts(parts: &[JsonNode<'_>], within: PartContainer) -> RepairOutcome {
+    let is_unfinished = within == PartContainer::Turn { is_unfinished: true };
     let mut is_changed = false;
     let mut count = 0;
     let written = array_text(|array| {
         for (at, one) in parts.iter().enumerate() {
-            match part(one, within, is_unfinished && at + 1 == parts.len()) {
-                Written::Same => array.raw(one.raw),
-                Written::Nothing => {
+            match repair_part(one, within, is_unfinished && at + 1 == parts.len()) {
+                RepairOutcome::Same => array.raw(one.raw),
+                RepairOutcome::Nothing => {
                     is_changed = true;
                     continue;
                 }
-                Written::Other(raw) => {
+                RepairOutcome::Other(raw) => {
                     is_changed = true;
                     array.raw(&raw);
                 }
@@ -168,63 +172,69 @@ fn parts(parts: &[At<'_>], within: Within) -> Written {
         }
     });
     match (is_changed, count) {
-        (false, _) => Written::Same,
-        (true, 0) => Written::Nothing,
-        (true, _) => Written::Other(written),
+        (false, _) => RepairOutcome::Same,
+        (true, 0) => RepairOutcome::Nothing,
+        (true, _) => RepairOutcome::Other(written),
     }
 }
 
-fn part(part: &At<'_>, within: Within, is_unfinished: bool) -> Written {
-    let Some(Members(members)) = Members::of(part.raw) else { return Written::Same };
+fn repair_part(part: &JsonNode<'_>, within: PartContainer, is_unfinished: bool) -> RepairOutcome {
+    let Some(Members(members)) = Members::parse(part.raw) else { return RepairOutcome::Same };
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
-    let with = |name: &str, raw: &str| Written::Other(object_text(|o| replace(o, &members, name, raw)));
+    let with = |name: &str, raw: &str| RepairOutcome::Other(object_text(|o| replace(o, &members, name, raw)));
     let id = |name: &str| {
         let id = member(name).and_then(|raw| serde_json::from_str::<String>(raw).ok());
-        id.and_then(|id| shorter(&id, CALL_ID_MAX))
+        id.and_then(|id| sanitize_name(&id, CALL_ID_MAX))
     };
     match member("type").unwrap_or_default() {
-        "\"thinking\"" if member("signature").is_none_or(|raw| matches!(raw, "\"\"" | "null")) => Written::Nothing,
-        "\"text\"" => match text(member("text").unwrap_or_default(), is_unfinished) {
-            Written::Other(raw) => with("text", &raw),
+        "\"thinking\"" if member("signature").is_none_or(|raw| matches!(raw, "\"\"" | "null")) => {
+            RepairOutcome::Nothing
+        }
+        "\"text\"" => match repair_text(member("text").unwrap_or_default(), is_unfinished) {
+            RepairOutcome::Other(raw) => with("text", &raw),
             other => other,
         },
-        "\"tool_use\"" => id("id").map_or(Written::Same, |id| with("id", &quoted(&id))),
-        "\"tool_result\"" if within != Within::Result => result(&members, id("tool_use_id")),
-        "\"image\"" => source(member("source").unwrap_or_default()).map_or(Written::Same, |raw| with("source", &raw)),
-        _ => Written::Same,
+        "\"tool_use\"" => id("id").map_or(RepairOutcome::Same, |id| with("id", &quoted(&id))),
+        "\"tool_result\"" if within != PartContainer::Result => repair_result(&members, id("tool_use_id")),
+        "\"image\"" => {
+            repair_source(member("source").unwrap_or_default()).map_or(RepairOutcome::Same, |raw| with("source", &raw))
+        }
+        _ => RepairOutcome::Same,
     }
 }
 
 /// Repairs a tool result, which may be empty and may contain images.
-fn result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Written {
+fn repair_result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> RepairOutcome {
     let content = members.iter().find(|(name, _)| name == "content");
-    let inner = content.and_then(|(_, raw)| elements("content", raw).ok()).map(|inner| parts(&inner, Within::Result));
+    let inner = content
+        .and_then(|(_, raw)| elements("content", raw).ok())
+        .map(|inner| repair_parts(&inner, PartContainer::Result));
     let content = match inner {
-        Some(Written::Other(raw)) => Some(raw),
-        Some(Written::Nothing) => Some("[]".to_owned()),
+        Some(RepairOutcome::Other(raw)) => Some(raw),
+        Some(RepairOutcome::Nothing) => Some("[]".to_owned()),
         _ => None,
     };
     if id.is_none() && content.is_none() {
-        return Written::Same;
+        return RepairOutcome::Same;
     }
     let id = id.as_deref().map(quoted);
     let values = [("tool_use_id", id.as_deref()), ("content", content.as_deref())];
-    Written::Other(object_text(|o| replace_all(o, members, values)))
+    RepairOutcome::Other(object_text(|o| replace_all(o, members, values)))
 }
 
 /// Returns an image source with its media type corrected, or `None` if there is nothing to correct.
-fn source(raw: &str) -> Option<String> {
-    let Members(members) = Members::of(raw)?;
+fn repair_source(raw: &str) -> Option<String> {
+    let Members(members) = Members::parse(raw)?;
     let text = |wanted: &str| {
         let (_, raw) = members.iter().find(|(name, _)| name == wanted)?;
         raw.strip_prefix('"')?.strip_suffix('"')
     };
-    let label = right_label(text("media_type")?, text("data")?)?;
+    let label = correct_media_type(text("media_type")?, text("data")?)?;
     Some(object_text(|o| replace(o, &members, "media_type", &quoted(label))))
 }
 
-fn tool(array: &mut Array<'_>, tool: &At<'_>) -> bool {
-    let members = Members::of(tool.raw).map(|Members(members)| members).unwrap_or_default();
+fn repair_tool(array: &mut Array<'_>, tool: &JsonNode<'_>) -> bool {
+    let members = Members::parse(tool.raw).map(|Members(members)| members).unwrap_or_default();
     let schema = members.iter().find(|(name, _)| name == "input_schema").map(|(_, raw)| *raw);
     match schema.map(|raw| (raw, with_properties(raw.to_owned()))).filter(|(raw, written)| raw != written) {
         Some((_, written)) => {
@@ -264,7 +274,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn mended_value(body: &Value) -> Option<Value> {
-        mended(body.to_string().as_bytes()).map(|body| serde_json::from_slice(&body).unwrap())
+        repair_request(body.to_string().as_bytes()).map(|body| serde_json::from_slice(&body).unwrap())
     }
 
     #[test]
@@ -310,10 +320,14 @@ mod tests {
         let body =
             |text: &str| format!(r#"{{"messages":[{{"role":"user","content":[{{"type":"text","text":"{text}"}}]}}]}}"#);
         for blank in ["", " ", r" \n\t\r ", " \u{a0}", r"\n\u2003"] {
-            assert_eq!(mended(body(blank).as_bytes()).as_deref(), Some(&br#"{"messages":[]}"#[..]), "{blank:?}");
+            assert_eq!(
+                repair_request(body(blank).as_bytes()).as_deref(),
+                Some(&br#"{"messages":[]}"#[..]),
+                "{blank:?}"
+            );
         }
         for text in [r"     1\tfn main() {}", r"\nword", "é"] {
-            assert!(!may_be_refused(body(text).as_bytes()), "{text:?}");
+            assert!(!may_be_rejected(body(text).as_bytes()), "{text:?}");
         }
     }
 }

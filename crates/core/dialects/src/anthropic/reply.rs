@@ -1,25 +1,25 @@
 //! Writes streaming and non-streaming Anthropic Messages responses from format-independent events.
 
-use crate::chat::{Answer, Block, BlockContent, Event, Stop, Usage};
+use crate::chat::{Block, BlockContent, Event, ModelResponse, StopReason, Usage};
 use crate::json_writer::{Object, object, object_text};
-use crate::{Meta, sse};
+use crate::{ResponseMeta, sse};
 
 /// The state of a Messages stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    meta: Meta,
+    meta: ResponseMeta,
     began: bool,
     /// The number of blocks started so far, including the open block.
     blocks: u64,
     open: Option<Block>,
     has_tools: bool,
     has_refused: bool,
-    stop: Option<Stop>,
+    stop: Option<StopReason>,
     usage: Option<Usage>,
 }
 
 impl Writer {
-    pub(crate) fn new(meta: Meta) -> Self {
+    pub(crate) fn new(meta: ResponseMeta) -> Self {
         Self {
             meta,
             began: false,
@@ -33,27 +33,27 @@ impl Writer {
     }
 
     /// Writes `event` to `out` as Messages stream events.
-    pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
+    pub(crate) fn write_event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
             // Delay `message_start`, because an upstream that reports input tokens early does so right after `Start`.
             Event::Start { .. } | Event::ProviderTool(_) | Event::Done | Event::Failed(_) => {}
-            Event::Open(block) => self.begin_block(block, out),
-            Event::Delta(text) => self.delta(&text, out),
+            Event::Open(block) => self.start_block(block, out),
+            Event::Delta(text) => self.write_delta(&text, out),
             Event::Signature(text) if self.open == Some(Block::Thinking) => {
-                self.step(out, |o| _ = o.text("type", "signature_delta").text("signature", &text));
+                self.write_delta_event(out, |o| _ = o.text("type", "signature_delta").text("signature", &text));
             }
             Event::Signature(_) => {}
             Event::Stop(stop) => self.stop = Some(stop),
             Event::Usage(usage) => {
                 self.usage = Some(usage);
-                self.begin(out);
+                self.start(out);
             }
         }
     }
 
     /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
-        self.begin(out);
+        self.start(out);
         self.end_block(out);
         let reason = stop_reason(self.stop.as_ref(), self.has_tools, self.has_refused);
         let usage = self.usage();
@@ -61,7 +61,7 @@ impl Writer {
             o.text("type", "message_delta");
             o.object("delta", |o| {
                 o.text("stop_reason", reason);
-                stop_sequence(o, self.stop.as_ref());
+                write_stop_sequence(o, self.stop.as_ref());
             });
             o.object("usage", |o| write_usage(o, &usage));
         });
@@ -75,14 +75,14 @@ impl Writer {
         self.usage.clone().unwrap_or(Usage { prompt: self.meta.prompt_tokens, ..Usage::default() })
     }
 
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn start(&mut self, out: &mut Vec<u8>) {
         if std::mem::replace(&mut self.began, true) {
             return;
         }
         let usage = self.usage();
         let text = object_text(|o| {
             o.text("type", "message_start").object("message", |o| {
-                opening(o, &self.meta);
+                write_metadata(o, &self.meta);
                 o.array("content", |_| {}).null("stop_reason").null("stop_sequence");
                 o.object("usage", |o| write_usage(o, &usage));
             });
@@ -90,15 +90,15 @@ impl Writer {
         sse::write(out, Some("message_start"), &text);
     }
 
-    fn begin_block(&mut self, block: Block, out: &mut Vec<u8>) {
-        self.begin(out);
+    fn start_block(&mut self, block: Block, out: &mut Vec<u8>) {
+        self.start(out);
         self.end_block(out);
         self.has_tools |= matches!(block, Block::Tool { .. });
         self.has_refused |= block == Block::Refusal;
         let index = self.blocks;
         self.blocks += 1;
         let text = object_text(|o| {
-            o.text("type", "content_block_start").whole("index", index);
+            o.text("type", "content_block_start").integer("index", index);
             let said = BlockContent { block: block.clone(), text: String::new(), signature: None };
             o.object("content_block", |o| write_block(o, &said));
         });
@@ -106,19 +106,21 @@ impl Writer {
         self.open = Some(block);
     }
 
-    fn delta(&mut self, text: &str, out: &mut Vec<u8>) {
+    fn write_delta(&mut self, text: &str, out: &mut Vec<u8>) {
         let (kind, name) = match &self.open {
             Some(Block::Thinking) => ("thinking_delta", "thinking"),
             Some(Block::Tool { .. }) => ("input_json_delta", "partial_json"),
             Some(Block::Text | Block::Refusal) => ("text_delta", "text"),
             Some(Block::Redacted(_)) | None => return,
         };
-        self.step(out, |o| _ = o.text("type", kind).text(name, text));
+        self.write_delta_event(out, |o| _ = o.text("type", kind).text(name, text));
     }
 
-    fn step(&self, out: &mut Vec<u8>, delta: impl FnOnce(&mut Object<'_>)) {
+    fn write_delta_event(&self, out: &mut Vec<u8>, delta: impl FnOnce(&mut Object<'_>)) {
         let text = object_text(|o| {
-            o.text("type", "content_block_delta").whole("index", self.blocks.saturating_sub(1)).object("delta", delta);
+            o.text("type", "content_block_delta")
+                .integer("index", self.blocks.saturating_sub(1))
+                .object("delta", delta);
         });
         sse::write(out, Some("content_block_delta"), &text);
     }
@@ -126,31 +128,31 @@ impl Writer {
     fn end_block(&mut self, out: &mut Vec<u8>) {
         if self.open.take().is_some() {
             let index = self.blocks.saturating_sub(1);
-            let text = object_text(|o| _ = o.text("type", "content_block_stop").whole("index", index));
+            let text = object_text(|o| _ = o.text("type", "content_block_stop").integer("index", index));
             sse::write(out, Some("content_block_stop"), &text);
         }
     }
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
+pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
     let has_refused = answer.blocks.iter().any(|said| said.block == Block::Refusal);
     let mut out = Vec::new();
     object(&mut out, |o| {
-        opening(o, meta);
+        write_metadata(o, meta);
         o.array("content", |content| {
             for said in &answer.blocks {
                 content.object(|o| write_block(o, said));
             }
         });
         o.text("stop_reason", stop_reason(answer.stop.as_ref(), answer.has_tools(), has_refused));
-        stop_sequence(o, answer.stop.as_ref());
+        write_stop_sequence(o, answer.stop.as_ref());
         o.object("usage", |o| write_usage(o, &answer.usage.clone().unwrap_or_default()));
     });
     out
 }
 
-fn opening(o: &mut Object<'_>, meta: &Meta) {
+fn write_metadata(o: &mut Object<'_>, meta: &ResponseMeta) {
     o.text("id", &format!("msg_{}", meta.id)).text("type", "message").text("role", "assistant");
     o.text("model", &meta.model);
 }
@@ -178,32 +180,32 @@ fn write_block(o: &mut Object<'_>, said: &BlockContent) {
     }
 }
 
-fn stop_reason(stop: Option<&Stop>, has_tools: bool, has_refused: bool) -> &'static str {
+fn stop_reason(stop: Option<&StopReason>, has_tools: bool, has_refused: bool) -> &'static str {
     match stop {
-        Some(Stop::Length) => "max_tokens",
-        Some(Stop::Tool) => "tool_use",
-        Some(Stop::Sequence(_)) => "stop_sequence",
-        Some(Stop::Filter | Stop::Refusal) => "refusal",
-        Some(Stop::Pause) => "pause_turn",
-        Some(Stop::Context) => "model_context_window_exceeded",
+        Some(StopReason::Length) => "max_tokens",
+        Some(StopReason::Tool) => "tool_use",
+        Some(StopReason::Sequence(_)) => "stop_sequence",
+        Some(StopReason::Filter | StopReason::Refusal) => "refusal",
+        Some(StopReason::Pause) => "pause_turn",
+        Some(StopReason::Context) => "model_context_window_exceeded",
         _ if has_tools => "tool_use",
         _ if has_refused => "refusal",
         _ => "end_turn",
     }
 }
 
-fn stop_sequence(o: &mut Object<'_>, stop: Option<&Stop>) {
+fn write_stop_sequence(o: &mut Object<'_>, stop: Option<&StopReason>) {
     match stop {
-        Some(Stop::Sequence(Some(text))) => o.text("stop_sequence", text),
+        Some(StopReason::Sequence(Some(text))) => o.text("stop_sequence", text),
         _ => o.null("stop_sequence"),
     };
 }
 
 fn write_usage(o: &mut Object<'_>, usage: &Usage) {
-    o.whole("input_tokens", usage.prompt.saturating_sub(usage.cached).saturating_sub(usage.cache_written));
-    o.whole("cache_creation_input_tokens", usage.cache_written).whole("cache_read_input_tokens", usage.cached);
-    o.whole("output_tokens", usage.completion);
+    o.integer("input_tokens", usage.prompt.saturating_sub(usage.cached).saturating_sub(usage.cache_written));
+    o.integer("cache_creation_input_tokens", usage.cache_written).integer("cache_read_input_tokens", usage.cached);
+    o.integer("output_tokens", usage.completion);
     if usage.reasoning > 0 {
-        o.object("output_tokens_details", |o| _ = o.whole("thinking_tokens", usage.reasoning));
+        o.object("output_tokens_details", |o| _ = o.integer("thinking_tokens", usage.reasoning));
     }
 }

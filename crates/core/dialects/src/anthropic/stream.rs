@@ -1,9 +1,9 @@
 //! Parses streaming and non-streaming Anthropic Messages responses into format-independent events.
 
 use super::usage::Counts;
-use crate::block_sequencer::Lanes;
-use crate::chat::{Block, Event, Failure, Stop, ToolKind};
-use crate::json::{self, soft};
+use crate::block_sequencer::BlockSequencer;
+use crate::chat::{Block, Event, Failure, StopReason, ToolKind};
+use crate::json::{self, lenient};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -14,7 +14,7 @@ pub(crate) struct Reader {
     usage: Box<Counts>,
     /// Whether the provider ran code in a container.
     has_container: bool,
-    lanes: Lanes,
+    lanes: BlockSequencer,
     /// The initial input of each open tool call, by block index. It is used if the input does not arrive as deltas.
     inputs: Vec<(u64, String)>,
 }
@@ -23,17 +23,17 @@ pub(crate) struct Reader {
 struct Message<'a> {
     #[serde(default)]
     r#type: String,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     model: Option<String>,
     #[serde(borrow, default)]
     content: Vec<Content<'a>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     stop_reason: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     stop_sequence: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     usage: Option<Counts>,
     container: Option<IgnoredAny>,
 }
@@ -42,52 +42,52 @@ struct Message<'a> {
 struct Content<'a> {
     #[serde(default)]
     r#type: String,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     text: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     thinking: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     signature: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     data: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     name: Option<String>,
     #[serde(borrow)]
     input: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
-struct Step<'a> {
+struct StreamEvent<'a> {
     #[serde(default)]
     r#type: String,
     #[serde(borrow)]
     message: Option<Message<'a>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     index: Option<u64>,
     #[serde(borrow)]
     content_block: Option<Content<'a>>,
     delta: Option<Delta>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     usage: Option<Counts>,
 }
 
 #[derive(Deserialize)]
 struct Delta {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     r#type: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     text: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     thinking: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     signature: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     partial_json: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     stop_reason: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     stop_sequence: Option<String>,
     container: Option<IgnoredAny>,
 }
@@ -97,21 +97,21 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
-    pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let message: Message<'_> = json::read(body, &mut repaired).ok_or("cannot be read")?;
         if message.r#type == "error" {
-            out.push(Event::Failed(failure(0, body)));
+            out.push(Event::Failed(parse_error(0, body)));
             return Ok(());
         }
         out.push(Event::Start { id: message.id, model: message.model });
         for (place, content) in (0..).zip(message.content) {
-            self.begin(place, content, out)?;
+            self.start_block(place, content, out)?;
             self.end_block(place, out);
         }
-        out.extend(message.stop_reason.map(|reason| Event::Stop(stop(&reason, message.stop_sequence))));
+        out.extend(message.stop_reason.map(|reason| Event::Stop(parse_stop(&reason, message.stop_sequence))));
         self.has_container = message.container.is_some();
-        self.count(message.usage, out);
+        self.record_usage(message.usage, out);
         Ok(())
     }
 
@@ -119,26 +119,26 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the data is malformed.
-    pub(crate) fn event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
-        let step: Step<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
-        let place = step.index.unwrap_or_else(|| self.lanes.open().unwrap_or(0));
+        let step: StreamEvent<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
+        let place = step.index.unwrap_or_else(|| self.lanes.open_key().unwrap_or(0));
         match step.r#type.as_str() {
             "message_start" => {
                 let message = step.message.ok_or("starts without a message")?;
                 out.push(Event::Start { id: message.id, model: message.model });
-                self.count(message.usage, out);
+                self.record_usage(message.usage, out);
             }
             "content_block_start" => {
                 // Reusing an index ends the previous block with that index.
                 self.end_block(place, out);
                 if let Some(content) = step.content_block {
-                    self.begin(place, content, out)?;
+                    self.start_block(place, content, out)?;
                 }
             }
             "content_block_delta" => {
                 if let Some(delta) = step.delta {
-                    self.delta(place, delta, out);
+                    self.handle_delta(place, delta, out);
                 }
             }
             "content_block_stop" => self.end_block(place, out),
@@ -148,22 +148,22 @@ impl Reader {
                     if delta.stop_reason.is_some() {
                         self.end_all(out);
                     }
-                    out.extend(delta.stop_reason.map(|reason| Event::Stop(stop(&reason, delta.stop_sequence))));
+                    out.extend(delta.stop_reason.map(|reason| Event::Stop(parse_stop(&reason, delta.stop_sequence))));
                 }
-                self.count(step.usage, out);
+                self.record_usage(step.usage, out);
             }
             "message_stop" => {
                 self.end_all(out);
                 out.push(Event::Done);
             }
-            "error" => out.push(Event::Failed(failure(0, data))),
+            "error" => out.push(Event::Failed(parse_error(0, data))),
             // Ignore pings and future event types. Anthropic's documentation tells clients to skip unknown events.
             _ => {}
         }
         Ok(())
     }
 
-    fn begin(&mut self, place: u64, content: Content<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn start_block(&mut self, place: u64, content: Content<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let (block, text) = match content.r#type.as_str() {
             "text" => (Block::Text, content.text),
             "thinking" => (Block::Thinking, content.thinking),
@@ -190,25 +190,25 @@ impl Reader {
             // Ignore the results of Anthropic's server tools and future block types.
             _ => return Ok(()),
         };
-        self.lanes.begin(place, Event::Open(block), out);
+        self.lanes.start(place, Event::Open(block), out);
         for event in [
             text.filter(|text| !text.is_empty()).map(Event::Delta),
             content.signature.filter(|text| !text.is_empty()).map(Event::Signature),
         ] {
-            event.into_iter().for_each(|event| self.lanes.more(place, event, out));
+            event.into_iter().for_each(|event| self.lanes.push(place, event, out));
         }
         Ok(())
     }
 
-    fn delta(&mut self, place: u64, delta: Delta, out: &mut Vec<Event>) {
+    fn handle_delta(&mut self, place: u64, delta: Delta, out: &mut Vec<Event>) {
         // Accept text for a block that was never started by opening the block implicitly.
         let block = match (&delta.text, &delta.thinking) {
             (Some(_), _) => Some(Block::Text),
             (_, Some(_)) => Some(Block::Thinking),
             _ => None,
         };
-        if let Some(block) = block.filter(|_| !self.lanes.knows(place)) {
-            self.lanes.begin(place, Event::Open(block), out);
+        if let Some(block) = block.filter(|_| !self.lanes.contains(place)) {
+            self.lanes.start(place, Event::Open(block), out);
         }
         let event = match delta.r#type.as_deref() {
             Some("signature_delta") => delta.signature.map(Event::Signature),
@@ -218,58 +218,58 @@ impl Reader {
             }
             _ => delta.text.or(delta.thinking).filter(|text| !text.is_empty()).map(Event::Delta),
         };
-        event.into_iter().for_each(|event| self.lanes.more(place, event, out));
+        event.into_iter().for_each(|event| self.lanes.push(place, event, out));
     }
 
     fn end_block(&mut self, place: u64, out: &mut Vec<Event>) {
         if let Some(at) = self.inputs.iter().position(|(other, _)| *other == place) {
-            self.lanes.more(place, Event::Delta(self.inputs.remove(at).1), out);
+            self.lanes.push(place, Event::Delta(self.inputs.remove(at).1), out);
         }
         self.lanes.end(place, out);
     }
 
     fn end_all(&mut self, out: &mut Vec<Event>) {
         for (place, input) in std::mem::take(&mut self.inputs) {
-            self.lanes.more(place, Event::Delta(input), out);
+            self.lanes.push(place, Event::Delta(input), out);
         }
         self.lanes.end_all(out);
     }
 
-    fn count(&mut self, counts: Option<Counts>, out: &mut Vec<Event>) {
+    fn record_usage(&mut self, counts: Option<Counts>, out: &mut Vec<Event>) {
         let Some(new) = counts else { return };
-        self.usage.go_on(new);
+        self.usage.merge(new);
         out.extend(self.usage.usage(self.has_container).map(Event::Usage));
     }
 }
 
-fn stop(reason: &str, sequence: Option<String>) -> Stop {
+fn parse_stop(reason: &str, sequence: Option<String>) -> StopReason {
     match reason {
-        "max_tokens" => Stop::Length,
-        "tool_use" => Stop::Tool,
-        "stop_sequence" => Stop::Sequence(sequence),
-        "refusal" => Stop::Refusal,
-        "pause_turn" => Stop::Pause,
-        "model_context_window_exceeded" => Stop::Context,
+        "max_tokens" => StopReason::Length,
+        "tool_use" => StopReason::Tool,
+        "stop_sequence" => StopReason::Sequence(sequence),
+        "refusal" => StopReason::Refusal,
+        "pause_turn" => StopReason::Pause,
+        "model_context_window_exceeded" => StopReason::Context,
         // "Discard the response, and don't run its tool calls" (Anthropic's SDK, types/message.py).
-        "schema_enforcement_failed" => Stop::Malformed,
-        _ => Stop::End,
+        "schema_enforcement_failed" => StopReason::Malformed,
+        _ => StopReason::End,
     }
 }
 
 /// Parses an Anthropic error body.
-pub(crate) fn failure(status: u16, body: &str) -> Failure {
+pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
-    struct Envelope {
+    struct ErrorEnvelope {
         #[serde(default)]
-        error: Inner,
+        error: ErrorFields,
     }
     #[derive(Default, Deserialize)]
     #[serde(default)]
-    struct Inner {
+    struct ErrorFields {
         message: Option<String>,
         r#type: Option<String>,
     }
-    let Envelope { error } = serde_json::from_str(body).unwrap_or_default();
+    let ErrorEnvelope { error } = serde_json::from_str(body).unwrap_or_default();
     let status = match (status, error.r#type.as_deref()) {
         (0, Some("rate_limit_error")) => 429,
         (0 | 529, Some("overloaded_error")) | (529, _) => 503,

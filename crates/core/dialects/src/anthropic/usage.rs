@@ -1,70 +1,70 @@
 //! Parses the `usage` object of an Anthropic Messages response. Source: platform.claude.com, Messages API reference.
 
-use crate::chat::{Extras, HostedCalls, SubCall, ToolKind, Usage, model_name};
-use crate::json::soft;
+use crate::chat::{BillingExtras, HostedCalls, SubCall, ToolKind, Usage, model_name};
+use crate::json::lenient;
 use serde::Deserialize;
 
 /// The usage that the provider has reported so far.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Counts {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     input_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     output_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cache_read_input_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cache_creation_input_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cache_creation: Option<CacheWrites>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     output_tokens_details: Option<Details>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     server_tool_use: Option<ServerTools>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     service_tier: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     speed: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     inference_geo: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     fallback_credit: Option<FallbackCredit>,
     /// The model calls that produced the response, each with its own counts.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     iterations: Option<Vec<Counts>>,
     /// The purpose of an iteration.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     r#type: Option<String>,
     /// The model that ran an iteration.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     model: Option<String>,
 }
 
 /// The tokens written to the cache, broken down by cache lifetime.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct CacheWrites {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     ephemeral_1h_input_tokens: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct Details {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     thinking_tokens: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct ServerTools {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     web_search_requests: Option<u32>,
     /// The number of web fetches. Fetches are billed only for their tokens.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     web_fetch_requests: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 struct FallbackCredit {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     status: Option<CreditStatus>,
 }
 
@@ -76,7 +76,7 @@ struct CreditStatus {
 
 impl Counts {
     /// Merges a later usage report. Counts are cumulative, and an omitted count keeps its previous value.
-    pub(super) fn go_on(&mut self, new: Self) {
+    pub(super) fn merge(&mut self, new: Self) {
         let before = std::mem::take(self);
         *self = Self {
             input_tokens: new.input_tokens.or(before.input_tokens),
@@ -100,7 +100,7 @@ impl Counts {
     /// indicates that the provider ran code.
     pub(super) fn usage(&self, has_container: bool) -> Option<Usage> {
         let usage = self.with_iterations(self.tokens()?);
-        let mut extras = Extras::default();
+        let mut extras = BillingExtras::default();
         let tools = self.server_tool_use.unwrap_or_default();
         extras.hosted.web_searches = tools.web_search_requests.unwrap_or(0);
         // Code execution is free when used with web search or web fetch. Otherwise it is billed by duration, which the
@@ -111,12 +111,12 @@ impl Counts {
         }
         // Fast mode has its own price, regardless of the service tier (platform.claude.com, fast mode).
         let class = self.speed.as_deref().filter(|speed| *speed != "standard").or(self.service_tier.as_deref());
-        class.into_iter().for_each(|word| extras.served_as(word));
+        class.into_iter().for_each(|word| extras.set_tier(word));
         extras.in_region =
             self.inference_geo.as_deref().is_some_and(|geo| !matches!(geo, "" | "global" | "not_available"));
         let credit = self.fallback_credit.as_ref().and_then(|credit| credit.status.as_ref());
         extras.is_incomplete |= credit.is_some_and(|status| status.r#type == "redeemed");
-        Some(extras.with(usage))
+        Some(extras.with_tokens(usage))
     }
 
     /// Adds the iterations that the top-level counts omit. Sources: platform.claude.com, "Compaction", "Advisor tool" and "Server-side

@@ -1,11 +1,14 @@
 //! Writes an Anthropic Messages request from the intermediate representation.
 
-use crate::chat::{Changes, Choice, Format, Head, Kind, Media, Part, Reasoning, Request, Role, Source, Thinking, Tool};
+use crate::chat::{
+    Format, Media, MediaKind, Part, Reasoning, Request, RequestChanges, RequestParams, Role, Source, Thinking, Tool,
+    ToolChoice,
+};
 use crate::error::Error;
-use crate::fields::refused;
+use crate::fields::unsupported_error;
 use crate::json_writer::{self, Array, Object};
-use crate::models::{Form, Profile};
-use crate::schema::{NO_ARGUMENTS, closed};
+use crate::models::{Profile, ThinkingStyle};
+use crate::schema::{NO_ARGUMENTS, close_objects};
 
 /// The smallest thinking budget that Anthropic accepts, in tokens.
 const BUDGET_MIN: u64 = 1_024;
@@ -14,20 +17,24 @@ const BUDGET_MIN: u64 = 1_024;
 ///
 /// # Errors
 /// Returns an error that names the field if the Messages format cannot express part of the request.
-pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
+pub(crate) fn write_request(
+    request: &Request,
+    head: &RequestParams,
+    changes: RequestChanges<'_>,
+) -> Result<Vec<u8>, Error> {
     let sampling = &request.sampling;
     // Anthropic requires `max_tokens` in every request.
     let output_max = changes.output_max.unwrap_or(changes.profile.model.output_max());
-    let thinking = thinking(request, changes.profile, output_max);
-    let is_budgeted = matches!(thinking, Some(Thought::Budget(_)));
-    json_writer::request(request.bytes, |o| {
-        o.text("model", changes.model).whole("max_tokens", output_max);
-        system(o, &request.system())?;
-        o.each("messages", request.dialogue(), message)?;
+    let thinking = thinking_config(request, changes.profile, output_max);
+    let is_budgeted = matches!(thinking, Some(ThinkingConfig::Budget(_)));
+    json_writer::build_request(request.bytes, |o| {
+        o.text("model", changes.model).integer("max_tokens", output_max);
+        write_system(o, &request.system())?;
+        o.try_array("messages", request.dialogue(), write_message)?;
         if head.stream {
             o.flag("stream", true);
         }
-        tools(o, request);
+        write_tools(o, request);
         // With a thinking budget, Anthropic accepts only its default temperature.
         for (name, value) in [("temperature", sampling.temperature), ("top_p", sampling.top_p)] {
             if let Some(value) = value.filter(|_| !is_budgeted) {
@@ -42,9 +49,9 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
         }
         if let Some(thinking) = &thinking {
             o.object("thinking", |o| match thinking {
-                Thought::Budget(tokens) => _ = o.text("type", "enabled").whole("budget_tokens", *tokens),
-                Thought::Off(word) => _ = o.text("type", word),
-                Thought::Free { is_shown, .. } => {
+                ThinkingConfig::Budget(tokens) => _ = o.text("type", "enabled").integer("budget_tokens", *tokens),
+                ThinkingConfig::Off(word) => _ = o.text("type", word),
+                ThinkingConfig::Free { is_shown, .. } => {
                     o.text("type", "adaptive");
                     if *is_shown {
                         o.text("display", "summarized");
@@ -52,8 +59,9 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
                 }
             });
         }
-        let effort = if let Some(Thought::Free { effort, .. }) = thinking { effort } else { None };
-        let schema = if let Format::Schema { schema, .. } = &request.format { Some(closed(schema)) } else { None };
+        let effort = if let Some(ThinkingConfig::Free { effort, .. }) = thinking { effort } else { None };
+        let schema =
+            if let Format::Schema { schema, .. } = &request.format { Some(close_objects(schema)) } else { None };
         if effort.is_some() || schema.is_some() {
             o.object("output_config", |o| {
                 if let Some(effort) = effort {
@@ -73,7 +81,7 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
 
 /// The thinking configuration to send to the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Thought {
+enum ThinkingConfig {
     Budget(u64),
     Off(&'static str),
     /// Adaptive thinking, optionally guided by an effort level.
@@ -83,18 +91,18 @@ enum Thought {
     },
 }
 
-fn thinking(request: &Request, profile: Profile, output_max: u64) -> Option<Thought> {
+fn thinking_config(request: &Request, profile: Profile, output_max: u64) -> Option<ThinkingConfig> {
     let Reasoning { how, is_shown } = request.reasoning?;
     let model = profile.model;
-    if model.thinking != Form::Effort {
-        return budget(request, how, output_max).map(Thought::Budget);
+    if model.thinking != ThinkingStyle::Effort {
+        return budget(request, how, output_max).map(ThinkingConfig::Budget);
     }
     // Tool use can be forced only if thinking is off.
-    let is_forced = matches!(request.choice, Some(Choice::Any(_)));
+    let is_forced = matches!(request.choice, Some(ToolChoice::Any(_)));
     match how {
-        _ if is_forced => model.off.as_deref().map(Thought::Off),
-        Thinking::Off => model.effort(how).map(Thought::Off),
-        how => Some(Thought::Free { effort: model.effort(how), is_shown: is_shown == Some(true) }),
+        _ if is_forced => model.off.as_deref().map(ThinkingConfig::Off),
+        Thinking::Off => model.effort(how).map(ThinkingConfig::Off),
+        how => Some(ThinkingConfig::Free { effort: model.effort(how), is_shown: is_shown == Some(true) }),
     }
 }
 
@@ -108,7 +116,7 @@ fn budget(request: &Request, how: Thinking, output_max: u64) -> Option<u64> {
         Thinking::Budget(tokens) => tokens,
         Thinking::Effort(effort) => effort.budget(),
     };
-    let is_forced = matches!(request.choice, Some(Choice::Any(_)));
+    let is_forced = matches!(request.choice, Some(ToolChoice::Any(_)));
     let budget = wanted.max(BUDGET_MIN).min(output_max.saturating_sub(1));
     (budget >= BUDGET_MIN && !is_forced && !is_mid_turn(request)).then_some(budget)
 }
@@ -122,13 +130,13 @@ fn is_mid_turn(request: &Request) -> bool {
     answers && !has_thought
 }
 
-fn tools(o: &mut Object<'_>, request: &Request) {
+fn write_tools(o: &mut Object<'_>, request: &Request) {
     if request.tools.is_empty() {
         return;
     }
     o.array("tools", |tools| {
         for tool in request.allowed_tools() {
-            tools.object(|o| self::tool(o, tool));
+            tools.object(|o| self::write_tool(o, tool));
         }
     });
     let only_one = request.parallel == Some(false);
@@ -137,21 +145,21 @@ fn tools(o: &mut Object<'_>, request: &Request) {
     }
     o.object("tool_choice", |o| {
         match &request.choice {
-            None | Some(Choice::Auto) => o.text("type", "auto"),
-            Some(Choice::None) => o.text("type", "none"),
-            Some(Choice::Any(names)) if names.len() == 1 => o.text("type", "tool").text("name", &names[0]),
-            Some(Choice::Any(_)) => o.text("type", "any"),
+            None | Some(ToolChoice::Auto) => o.text("type", "auto"),
+            Some(ToolChoice::None) => o.text("type", "none"),
+            Some(ToolChoice::Any(names)) if names.len() == 1 => o.text("type", "tool").text("name", &names[0]),
+            Some(ToolChoice::Any(_)) => o.text("type", "any"),
         };
-        if only_one && request.choice != Some(Choice::None) {
+        if only_one && request.choice != Some(ToolChoice::None) {
             o.flag("disable_parallel_tool_use", true);
         }
     });
 }
 
-fn tool(o: &mut Object<'_>, tool: &Tool) {
+fn write_tool(o: &mut Object<'_>, tool: &Tool) {
     o.text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.raw("description", description.written());
+        o.raw("description", description.as_json());
     }
     o.raw("input_schema", tool.schema.as_deref().unwrap_or(NO_ARGUMENTS));
     if let Some(strict) = tool.strict {
@@ -160,23 +168,24 @@ fn tool(o: &mut Object<'_>, tool: &Tool) {
 }
 
 /// Writes all system content to the `system` field, because Anthropic expects it in one place.
-fn system(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
+fn write_system(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
     if parts.iter().any(|part| !matches!(part, Part::Text(_) | Part::Mark(_))) {
-        return Err(refused("messages.content"));
+        return Err(unsupported_error("messages.content"));
     }
-    if parts.is_empty() { Ok(()) } else { blocks(o, "system", parts).map(drop) }
+    if parts.is_empty() { Ok(()) } else { write_blocks(o, "system", parts).map(drop) }
 }
 
-fn message(messages: &mut Array<'_>, (role, mut parts): (Role, Vec<&Part>)) -> Result<(), Error> {
+fn write_message(messages: &mut Array<'_>, (role, mut parts): (Role, Vec<&Part>)) -> Result<(), Error> {
     if role == Role::User {
-        results_first(&mut parts);
+        move_results_first(&mut parts);
     }
-    messages
-        .object_if(|o| blocks(o.text("role", if role == Role::User { "user" } else { "assistant" }), "content", &parts))
+    messages.object_if(|o| {
+        write_blocks(o.text("role", if role == Role::User { "user" } else { "assistant" }), "content", &parts)
+    })
 }
 
 /// Moves tool results to the front, as Anthropic requires. Each cache breakpoint stays with its result.
-fn results_first(parts: &mut Vec<&Part>) {
+fn move_results_first(parts: &mut Vec<&Part>) {
     let mut is_result = false;
     let (results, others): (Vec<&Part>, Vec<&Part>) = parts.drain(..).partition(|part| {
         is_result = matches!(part, Part::ToolResult { .. }) || is_result && matches!(part, Part::Mark(_));
@@ -186,36 +195,36 @@ fn results_first(parts: &mut Vec<&Part>) {
 }
 
 /// Writes `parts` as an array of content blocks. Returns whether any block was written.
-fn blocks(o: &mut Object<'_>, name: &str, parts: &[&Part]) -> Result<bool, Error> {
-    o.each(name, parts.iter().enumerate(), |array, (at, part)| {
-        block(array, part, if let Some(Part::Mark(mark)) = parts.get(at + 1) { Some(mark) } else { None })
+fn write_blocks(o: &mut Object<'_>, name: &str, parts: &[&Part]) -> Result<bool, Error> {
+    o.try_array(name, parts.iter().enumerate(), |array, (at, part)| {
+        write_block(array, part, if let Some(Part::Mark(mark)) = parts.get(at + 1) { Some(mark) } else { None })
     })
 }
 
-fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), Error> {
+fn write_block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), Error> {
     match part {
         // Anthropic rejects empty text blocks, and dropping them loses nothing.
         Part::Text(text) | Part::Refusal(text) if text.is_empty() => {}
         Part::Text(text) | Part::Refusal(text) => array.object(|o| {
-            o.text("type", "text").raw("text", text.written());
-            self::mark(o, mark);
+            o.text("type", "text").raw("text", text.as_json());
+            self::write_cache_control(o, mark);
         }),
-        Part::Media(media) => self::media(array, media, mark)?,
+        Part::Media(media) => self::write_media(array, media, mark)?,
         Part::ToolUse(call) => {
-            let input = call.object()?;
+            let input = call.arguments_object()?;
             array.object(|o| {
                 o.text("type", "tool_use").text("id", &call.id).text("name", &call.name).raw("input", input);
-                self::mark(o, mark);
+                self::write_cache_control(o, mark);
             });
         }
         Part::ToolResult { id, parts, is_error } => {
             array.try_object(|o| {
                 o.text("type", "tool_result").text("tool_use_id", id);
-                blocks(o, "content", &parts.iter().collect::<Vec<_>>())?;
+                write_blocks(o, "content", &parts.iter().collect::<Vec<_>>())?;
                 if *is_error {
                     o.flag("is_error", true);
                 }
-                self::mark(o, mark);
+                self::write_cache_control(o, mark);
                 Ok(())
             })?;
         }
@@ -229,27 +238,27 @@ fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), E
     Ok(())
 }
 
-fn mark(o: &mut Object<'_>, mark: Option<&str>) {
+fn write_cache_control(o: &mut Object<'_>, mark: Option<&str>) {
     if let Some(mark) = mark {
         o.raw("cache_control", mark);
     }
 }
 
-fn media(array: &mut Array<'_>, media: &Media, mark: Option<&str>) -> Result<(), Error> {
+fn write_media(array: &mut Array<'_>, media: &Media, mark: Option<&str>) -> Result<(), Error> {
     let kind = match media.kind {
-        Kind::Image => "image",
-        Kind::Document => "document",
-        Kind::Audio => return Err(refused("messages.content.input_audio")),
+        MediaKind::Image => "image",
+        MediaKind::Document => "document",
+        MediaKind::Audio => return Err(unsupported_error("messages.content.input_audio")),
     };
     array.object(|o| {
         o.text("type", kind).object("source", |o| match &media.source {
             Source::Url { url, .. } => _ = o.text("type", "url").text("url", url),
             Source::Inline { mime, data } => _ = o.text("type", "base64").text("media_type", mime).text("data", data),
         });
-        if let (Kind::Document, Some(name)) = (media.kind, &media.name) {
+        if let (MediaKind::Document, Some(name)) = (media.kind, &media.name) {
             o.text("title", name);
         }
-        self::mark(o, mark);
+        self::write_cache_control(o, mark);
     });
     Ok(())
 }

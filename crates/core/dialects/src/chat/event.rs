@@ -22,7 +22,7 @@ pub enum Event {
     /// The signature that must accompany the open reasoning block or tool call when it is sent back to the provider.
     Signature(String),
     /// The reason that the response ended.
-    Stop(Stop),
+    Stop(StopReason),
     /// The provider started one of its own tools.
     ProviderTool(ToolKind),
     /// The usage so far.
@@ -55,7 +55,7 @@ pub enum Block {
 
 /// The reason that a response ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopReason {
     /// The model finished its response.
     End,
     /// The output token limit was reached.
@@ -93,7 +93,7 @@ pub struct Failure {
 
 /// A complete model response.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Answer {
+pub struct ModelResponse {
     /// The upstream's response ID.
     pub id: Option<String>,
     /// The model that generated the response.
@@ -101,7 +101,7 @@ pub struct Answer {
     /// The content blocks, in order.
     pub blocks: Vec<BlockContent>,
     /// The reason that the response ended.
-    pub stop: Option<Stop>,
+    pub stop: Option<StopReason>,
     /// The usage of the response.
     pub usage: Option<Usage>,
 }
@@ -117,16 +117,16 @@ pub struct BlockContent {
     pub signature: Option<String>,
 }
 
-impl Answer {
+impl ModelResponse {
     /// Assembles a response from its events.
-    pub fn of(events: impl IntoIterator<Item = Event>) -> Self {
+    pub fn from_events(events: impl IntoIterator<Item = Event>) -> Self {
         let mut answer = Self::default();
-        events.into_iter().for_each(|event| answer.take(event));
+        events.into_iter().for_each(|event| answer.apply(event));
         answer
     }
 
     /// Applies an event to the response.
-    pub fn take(&mut self, event: Event) {
+    pub fn apply(&mut self, event: Event) {
         match event {
             Event::Start { id, model } => {
                 self.id = id.or(self.id.take());

@@ -1,7 +1,7 @@
 //! Splits a [`Usage`] into billable items. Every token and call appears in exactly one item, so a price list needs no knowledge of how
 //! providers nest their counts.
 
-use super::{BilledAs, MediaTokens, Usage};
+use super::{BillingTier, MediaTokens, Usage};
 
 /// A quantity of one thing that a provider bills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub struct Item {
     /// The thing that is counted.
     pub unit: ItemUnit,
     /// The service tier.
-    pub tier: BilledAs,
+    pub tier: BillingTier,
     /// The number of units; never 0.
     pub quantity: u64,
 }
@@ -94,7 +94,7 @@ impl ImageOptions {
 
     /// Reads a size such as `1024x1536` and a quality such as `hd`.
     pub fn parse(size: Option<&str>, quality: Option<&str>) -> Self {
-        fn option<T>(text: Option<&str>, parse: impl Fn(&str) -> Option<T>) -> ImageOption<T> {
+        fn parse_option<T>(text: Option<&str>, parse: impl Fn(&str) -> Option<T>) -> ImageOption<T> {
             text.map_or(ImageOption::Omitted, |text| parse(text.trim()).map_or(ImageOption::Unknown, ImageOption::Is))
         }
         let sides = |size: &str| {
@@ -102,7 +102,7 @@ impl ImageOptions {
             Some((width.parse().ok()?, height.parse().ok()?))
         };
         let index = |quality: &str| (0..).zip(Self::QUALITIES).find(|(_, known)| known.eq_ignore_ascii_case(quality));
-        Self { size: option(size, sides), quality: option(quality, |quality| Some(index(quality)?.0)) }
+        Self { size: parse_option(size, sides), quality: parse_option(quality, |quality| Some(index(quality)?.0)) }
     }
 
     /// Returns the size in the form that [`Self::parse`] reads.
@@ -125,7 +125,7 @@ impl ImageOptions {
 
     /// Returns these options, overridden by every known value in `reported`.
     #[must_use]
-    pub fn updated(self, reported: Self) -> Self {
+    pub fn with_reported(self, reported: Self) -> Self {
         Self {
             size: if matches!(reported.size, ImageOption::Is(_)) { reported.size } else { self.size },
             quality: if matches!(reported.quality, ImageOption::Is(_)) { reported.quality } else { self.quality },
@@ -146,7 +146,7 @@ impl Usage {
 
     /// Calls `visit` with each billable item of the model that produced the response. Each of [`Self::sub_calls`] has its own items.
     /// A detail that exceeds its total is reduced, so the token items always add up to `prompt` and `completion`.
-    pub fn items(&self, mut visit: impl FnMut(Item)) {
+    pub fn for_each_item(&self, mut visit: impl FnMut(Item)) {
         let mut add = |unit, quantity: u64| {
             if quantity > 0 {
                 visit(Item { unit, tier: self.billed_as, quantity });
@@ -209,7 +209,7 @@ mod tests {
                 ..Usage::default()
             };
             let mut sums = [0; 3];
-            usage.items(|item| match item.unit {
+            usage.for_each_item(|item| match item.unit {
                 ItemUnit::Input(_, CacheState::Read) => sums[0] += item.quantity,
                 ItemUnit::Input(..) => sums[1] += item.quantity,
                 _ => sums[2] += item.quantity,

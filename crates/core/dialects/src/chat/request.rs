@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 pub(crate) struct Request {
     pub(crate) turns: Vec<Turn>,
     pub(crate) tools: Vec<Tool>,
-    pub(crate) choice: Option<Choice>,
+    pub(crate) choice: Option<ToolChoice>,
     /// Whether several tools may be called in one turn.
     pub(crate) parallel: Option<bool>,
     pub(crate) sampling: Sampling,
@@ -85,7 +85,7 @@ impl ToolUse {
     ///
     /// # Errors
     /// Returns an error if the arguments are not a JSON object.
-    pub(crate) fn object(&self) -> Result<&str, Error> {
+    pub(crate) fn arguments_object(&self) -> Result<&str, Error> {
         let input = super::arguments(&self.input);
         if input.trim_start().starts_with('{') && serde_json::from_str::<serde::de::IgnoredAny>(input).is_ok() {
             return Ok(input);
@@ -100,7 +100,7 @@ impl ToolUse {
 /// An image, document or audio attachment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Media {
-    pub(crate) kind: Kind,
+    pub(crate) kind: MediaKind,
     pub(crate) source: Source,
     /// The file name.
     pub(crate) name: Option<String>,
@@ -108,7 +108,7 @@ pub(crate) struct Media {
 
 /// The type of a media attachment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MediaKind {
     Image,
     Document,
     Audio,
@@ -125,7 +125,7 @@ pub(crate) enum Source {
 
 impl Source {
     /// Parses a URL. A base64 `data:` URL becomes an inline source.
-    pub(crate) fn of_url(url: String) -> Self {
+    pub(crate) fn from_url(url: String) -> Self {
         let inline = url.strip_prefix("data:").and_then(|rest| rest.split_once(";base64,"));
         match inline {
             Some((mime, data)) => Self::Inline { mime: mime.to_owned(), data: data.to_owned() },
@@ -154,7 +154,7 @@ pub(crate) struct Tool {
 
 /// The tool choice, which controls whether the model calls tools and which tools it may call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Choice {
+pub(crate) enum ToolChoice {
     Auto,
     None,
     /// The model must call at least one of the named tools. An empty list allows any tool.
@@ -215,7 +215,7 @@ pub(crate) enum Effort {
 
 impl Effort {
     /// Parses an effort level. Anthropic's `max` and OpenAI's `xhigh` map to the same level.
-    pub(crate) fn of(word: &str) -> Option<Self> {
+    pub(crate) fn parse(word: &str) -> Option<Self> {
         Some(match word {
             "minimal" => Self::Minimal,
             "low" => Self::Low,
@@ -240,7 +240,7 @@ impl Effort {
     }
 
     /// Returns the effort level that corresponds to a reasoning token budget.
-    pub(crate) fn of_budget(tokens: u64) -> Self {
+    pub(crate) fn from_budget(tokens: u64) -> Self {
         match tokens {
             0..=1_024 => Self::Low,
             1_025..=8_192 => Self::Medium,
@@ -252,7 +252,7 @@ impl Effort {
 
 impl Request {
     /// Appends a part to the last turn if that turn has the same role, or starts a new turn otherwise.
-    pub(crate) fn say(&mut self, role: Role, part: Part) {
+    pub(crate) fn push_part(&mut self, role: Role, part: Part) {
         match self.turns.last_mut() {
             Some(turn) if turn.role == role => turn.parts.push(part),
             _ => self.turns.push(Turn { role, parts: vec![part] }),
@@ -287,7 +287,7 @@ impl Request {
     /// returned.
     pub(crate) fn allowed_tools(&self) -> impl Iterator<Item = &Tool> {
         let named: HashSet<&str> = match &self.choice {
-            Some(Choice::Any(names)) if names.len() > 1 => names.iter().map(String::as_str).collect(),
+            Some(ToolChoice::Any(names)) if names.len() > 1 => names.iter().map(String::as_str).collect(),
             _ => HashSet::new(),
         };
         self.tools.iter().filter(move |tool| named.is_empty() || named.contains(tool.name.as_str()))

@@ -3,7 +3,7 @@
 //! The text is a JSON string in both the source and the target format and is rarely inspected, so it is stored in its
 //! escaped form.
 
-use crate::json::unescaped;
+use crate::json::unescape;
 use crate::json_writer::quoted;
 use memchr::memmem::Finder;
 use std::borrow::Cow;
@@ -16,24 +16,24 @@ pub(crate) struct Text(String);
 impl Text {
     /// Creates a `Text` from a valid JSON value. Returns `None` if the value is not a string or contains an unpaired
     /// surrogate escape.
-    pub(crate) fn of_value(raw: &str) -> Option<Self> {
-        static NUMBERED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u"));
+    pub(crate) fn from_json(raw: &str) -> Option<Self> {
+        static UNICODE_ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u"));
         let inside = raw.strip_prefix('"')?.strip_suffix('"')?;
         let may_be_half = |at: usize| matches!(inside.as_bytes().get(at + 2), Some(b'd' | b'D'));
-        if NUMBERED.find_iter(inside.as_bytes()).any(may_be_half) {
+        if UNICODE_ESCAPE.find_iter(inside.as_bytes()).any(may_be_half) {
             json_string::read(inside)?;
         }
         Some(Self(raw.to_owned()))
     }
 
     /// Returns the JSON string literal.
-    pub(crate) fn written(&self) -> &str {
+    pub(crate) fn as_json(&self) -> &str {
         &self.0
     }
 
     /// Returns the decoded text.
-    pub(crate) fn said(&self) -> Cow<'_, str> {
-        unescaped(&self.0)
+    pub(crate) fn decode(&self) -> Cow<'_, str> {
+        unescape(&self.0)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -47,13 +47,13 @@ impl Text {
             rest = behind;
         }
         // An escape or a non-ASCII character may be another kind of whitespace.
-        matches!(rest, [b'"' | b'\\' | 0x80.., ..]) && !self.is_empty() && self.said().trim().is_empty()
+        matches!(rest, [b'"' | b'\\' | 0x80.., ..]) && !self.is_empty() && self.decode().trim().is_empty()
     }
 }
 
 impl PartialEq for Text {
     fn eq(&self, other: &Self) -> bool {
-        self.said() == other.said()
+        self.decode() == other.decode()
     }
 }
 
@@ -78,12 +78,12 @@ mod tests {
             (r#""   1\tcode""#, "   1\tcode", false),
             (r#""\uD83D\ude00 \\ud800\/""#, "😀 \\ud800/", false),
         ] {
-            let text = Text::of_value(raw).unwrap();
-            assert_eq!((text.written(), &*text.said(), text.is_blank()), (raw, said, is_blank));
+            let text = Text::from_json(raw).unwrap();
+            assert_eq!((text.as_json(), &*text.decode(), text.is_blank()), (raw, said, is_blank));
             assert_eq!((text.is_empty(), &text), (said.is_empty(), &Text::from(said)));
         }
         for raw in [r#""\ud83d""#, r#""a\uDE00""#, "1", "[\"a\"]"] {
-            assert_eq!(Text::of_value(raw), None, "{raw}");
+            assert_eq!(Text::from_json(raw), None, "{raw}");
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{ImageOptions, ToolKind};
 const TOKENS_MAX: u64 = 10_000_000;
 
 /// The most calls to one provider-run tool that a response can plausibly report.
-const HOSTED_MAX: u32 = 10_000;
+const HOSTED_CALLS_MAX: u32 = 10_000;
 
 /// The most calls of other models that one response is charged for separately.
 const SUB_CALLS_MAX: usize = 8;
@@ -48,13 +48,13 @@ pub struct Usage {
     /// The model that produced the response, if the provider fell back to another one.
     pub served_by: Option<Box<str>>,
     /// The service tier that the provider reported.
-    pub billed_as: BilledAs,
+    pub billed_as: BillingTier,
     /// Whether the provider kept the request in one region, which can cost more.
     pub in_region: bool,
     /// Whether the provider bills something that the response does not quantify.
     pub is_incomplete: bool,
     /// The source of these counts.
-    pub basis: Basis,
+    pub basis: UsageBasis,
 }
 
 /// The tokens of one modality other than text.
@@ -119,7 +119,7 @@ pub struct Units {
 
 /// The source of a usage figure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Basis {
+pub enum UsageBasis {
     /// The upstream reported the usage.
     #[default]
     Reported,
@@ -148,7 +148,7 @@ pub struct HostedCalls {
 
 impl HostedCalls {
     /// Returns the counter of a tool.
-    pub fn of_tool(&mut self, tool: ToolKind) -> &mut u32 {
+    pub fn count_mut(&mut self, tool: ToolKind) -> &mut u32 {
         match tool {
             ToolKind::WebSearch => &mut self.web_searches,
             ToolKind::FileSearch => &mut self.file_searches,
@@ -161,7 +161,7 @@ impl HostedCalls {
 
     /// Counts one call.
     pub fn add(&mut self, tool: ToolKind) {
-        let calls = self.of_tool(tool);
+        let calls = self.count_mut(tool);
         *calls = calls.saturating_add(1);
     }
 
@@ -169,8 +169,8 @@ impl HostedCalls {
     #[must_use]
     pub fn max(mut self, mut other: Self) -> Self {
         for tool in ToolKind::ALL {
-            let calls = self.of_tool(tool);
-            *calls = (*calls).max(*other.of_tool(tool));
+            let calls = self.count_mut(tool);
+            *calls = (*calls).max(*other.count_mut(tool));
         }
         self
     }
@@ -178,7 +178,7 @@ impl HostedCalls {
 
 /// A provider service tier. Each tier has its own prices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum BilledAs {
+pub enum BillingTier {
     /// The default tier.
     #[default]
     Standard,
@@ -194,10 +194,10 @@ pub enum BilledAs {
     Unknown,
 }
 
-impl BilledAs {
+impl BillingTier {
     /// Parses any provider's lowercase name for a service tier. Returns `None` for prepaid capacity, which is priced
     /// separately.
-    fn of(word: &str) -> Option<Self> {
+    fn parse(word: &str) -> Option<Self> {
         match word {
             "standard" | "default" | "auto" | "on_demand" | "unspecified" | "traffic_type_unspecified" => {
                 Some(Self::Standard)
@@ -248,21 +248,26 @@ impl Usage {
 
     /// Returns the worst-case usage of a request: `most` tokens in total, with all tokens beyond the input counted as
     /// output.
-    pub fn at_most(prompt_counted: u64, most: u64) -> Self {
+    pub fn worst_case(prompt_counted: u64, most: u64) -> Self {
         let prompt = prompt_counted.min(most);
         Self { prompt, completion: most - prompt, ..Self::default() }
     }
 
-    /// Accepts the reported usage if it is plausible, and otherwise replaces it with [`Self::at_most`].
+    /// Accepts the reported usage if it is plausible, and otherwise replaces it with [`Self::worst_case`].
     ///
     /// The plausibility limit is high because provider-run tools can call the model several times in one request. The
     /// limit prevents a nonsensical value from leaving a pool permanently in debt.
-    pub fn bounded(self, prompt_counted: u64, most: u64) -> Self {
+    pub fn clamp_to_plausible(self, prompt_counted: u64, most: u64) -> Self {
         let mut hosted = self.hosted;
         let tokens = self.sub_calls.iter().fold(self.total(), |sum, call| sum.saturating_add(call.usage.total()));
-        if tokens > TOKENS_MAX || ToolKind::ALL.into_iter().any(|tool| *hosted.of_tool(tool) > HOSTED_MAX) {
+        if tokens > TOKENS_MAX || ToolKind::ALL.into_iter().any(|tool| *hosted.count_mut(tool) > HOSTED_CALLS_MAX) {
             let Self { billed_as, in_region, .. } = self;
-            return Self { billed_as, in_region, basis: Basis::Implausible, ..Self::at_most(prompt_counted, most) };
+            return Self {
+                billed_as,
+                in_region,
+                basis: UsageBasis::Implausible,
+                ..Self::worst_case(prompt_counted, most)
+            };
         }
         Self {
             cached: self.cached.min(self.prompt),
@@ -276,25 +281,25 @@ impl Usage {
 
 /// The billing details of a response other than tokens, collected until the token counts arrive.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Extras {
+pub(crate) struct BillingExtras {
     pub(crate) hosted: HostedCalls,
     pub(crate) in_region: bool,
     /// Whether the provider also bills something that the gateway cannot quantify.
     pub(crate) is_incomplete: bool,
-    billed_as: BilledAs,
+    billed_as: BillingTier,
     is_unknown_class: bool,
 }
 
-impl Extras {
+impl BillingExtras {
     /// Records the service tier from its lowercase name. The last call wins.
-    pub(crate) fn served_as(&mut self, word: &str) {
-        let class = BilledAs::of(word);
-        let is_known = class.is_some_and(|class| class != BilledAs::Unknown);
+    pub(crate) fn set_tier(&mut self, word: &str) {
+        let class = BillingTier::parse(word);
+        let is_known = class.is_some_and(|class| class != BillingTier::Unknown);
         (self.billed_as, self.is_unknown_class) = (class.unwrap_or_default(), !is_known);
     }
 
     /// Returns the token counts combined with these billing details.
-    pub(crate) fn with(self, tokens: Usage) -> Usage {
+    pub(crate) fn with_tokens(self, tokens: Usage) -> Usage {
         Usage {
             hosted: self.hosted.max(tokens.hosted),
             billed_as: self.billed_as,
@@ -312,21 +317,22 @@ mod tests {
     #[test]
     fn plausible_usage_is_accepted_and_the_rest_becomes_the_worst_case() {
         let told = Usage { prompt: 9_000_000, completion: 1_000_000, cached: 10_000_000, ..Usage::default() };
-        assert_eq!(told.clone().bounded(10, 100), Usage { cached: 9_000_000, ..told.clone() });
-        let worst = Usage { prompt: 10, completion: 90, basis: Basis::Implausible, ..Usage::default() };
-        assert_eq!(Usage { completion: 1_000_001, ..told.clone() }.bounded(10, 100), worst);
+        assert_eq!(told.clone().clamp_to_plausible(10, 100), Usage { cached: 9_000_000, ..told.clone() });
+        let worst = Usage { prompt: 10, completion: 90, basis: UsageBasis::Implausible, ..Usage::default() };
+        assert_eq!(Usage { completion: 1_000_001, ..told.clone() }.clamp_to_plausible(10, 100), worst);
         let hosted = HostedCalls { web_searches: u32::MAX, ..HostedCalls::default() };
-        assert_eq!(Usage { hosted, ..Usage::default() }.bounded(10, 100), worst);
-        let expensive = Usage { completion: u64::MAX, billed_as: BilledAs::Priority, ..told }.bounded(200, 100);
-        assert_eq!((expensive.prompt, expensive.completion, expensive.billed_as), (100, 0, BilledAs::Priority));
+        assert_eq!(Usage { hosted, ..Usage::default() }.clamp_to_plausible(10, 100), worst);
+        let expensive =
+            Usage { completion: u64::MAX, billed_as: BillingTier::Priority, ..told }.clamp_to_plausible(200, 100);
+        assert_eq!((expensive.prompt, expensive.completion, expensive.billed_as), (100, 0, BillingTier::Priority));
     }
 
     #[test]
     fn an_unknown_tier_makes_the_bill_incomplete_until_a_known_one_is_reported() {
-        let mut extras = Extras::default();
-        extras.served_as("scale");
-        assert!(extras.with(Usage::default()).is_incomplete);
-        extras.served_as("on_demand_flex");
-        assert_eq!(extras.with(Usage::default()), Usage { billed_as: BilledAs::Flex, ..Usage::default() });
+        let mut extras = BillingExtras::default();
+        extras.set_tier("scale");
+        assert!(extras.with_tokens(Usage::default()).is_incomplete);
+        extras.set_tier("on_demand_flex");
+        assert_eq!(extras.with_tokens(Usage::default()), Usage { billed_as: BillingTier::Flex, ..Usage::default() });
     }
 }

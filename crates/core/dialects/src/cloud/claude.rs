@@ -3,7 +3,7 @@
 //! Sources: the "Features not supported" sections of Anthropic's pages "Claude on Google Cloud", "Claude in Amazon
 //! Bedrock" and "Claude in Microsoft Foundry", 2026-12.
 
-use super::edit::{Object, edited, has, member, remove, visit, written};
+use super::edit::{Object, contains, edit_objects, member, remove, to_json, visit};
 use super::{ClaudeHeaders, Cloud};
 use crate::Error;
 use crate::fields::Members;
@@ -13,23 +13,29 @@ use crate::json_writer::{array_text, quoted};
 const FIRST_VERSION: &str = "2023-06-01";
 
 /// The paths to the content blocks in a request.
-const BLOCKS: [&[&str]; 2] = [&["messages", "content"], &["messages", "content", "content"]];
+const BLOCK_PATHS: [&[&str]; 2] = [&["messages", "content"], &["messages", "content", "content"]];
 
-pub(super) fn fitted(cloud: Cloud, model: &str, body: &str, said: &ClaudeHeaders) -> Result<Option<String>, Error> {
+pub(super) fn adapt_request(
+    cloud: Cloud,
+    model: &str,
+    body: &str,
+    said: &ClaudeHeaders,
+) -> Result<Option<String>, Error> {
     // Bedrock has been seen to reject Claude Code's billing header line (anthropics/claude-code#24168), and no platform
     // needs it.
-    let unbilled = crate::billing_header::without(body.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
+    let unbilled =
+        crate::billing_header::strip_from_body(body.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
     let cleaned = without_scopes(unbilled.as_deref().unwrap_or(body)).or(unbilled);
     let body = cleaned.as_deref().unwrap_or(body);
-    let Members(mut members) = serde_json::from_str(body).map_err(|cause| crate::not_json(&cause))?;
-    if let Some((member, what)) = lacked_member(cloud, &members).or_else(|| lacked_tool(cloud, &members)) {
-        return Err(cloud.lacks(member, &what));
+    let Members(mut members) = serde_json::from_str(body).map_err(|cause| crate::invalid_json_error(&cause))?;
+    if let Some((member, what)) = unsupported_field(cloud, &members).or_else(|| unsupported_tool(cloud, &members)) {
+        return Err(cloud.unsupported_error(member, &what));
     }
-    if let Some(what) = lacked_source(cloud, body) {
-        return Err(cloud.lacks("messages", what));
+    if let Some(what) = unsupported_source(cloud, body) {
+        return Err(cloud.unsupported_error("messages", what));
     }
     let version = match said.version.as_deref() {
-        _ if cloud.invokes(model) => "bedrock-2023-05-31",
+        _ if cloud.uses_invoke_model(model) => "bedrock-2023-05-31",
         _ if cloud != Cloud::Vertex => return Ok(cleaned),
         None | Some(FIRST_VERSION) => "vertex-2023-10-16",
         Some(newer) => newer,
@@ -40,28 +46,28 @@ pub(super) fn fitted(cloud: Cloud, model: &str, body: &str, said: &ClaudeHeaders
     remove(&mut members, "model");
     remove(&mut members, "anthropic_version");
     members.push(("anthropic_version".into(), &version));
-    if cloud.invokes(model) {
+    if cloud.uses_invoke_model(model) {
         remove(&mut members, "stream");
         if !said.betas.is_empty() {
             remove(&mut members, "anthropic_beta");
             members.push(("anthropic_beta".into(), &betas));
         }
     }
-    Ok(Some(written(&members)))
+    Ok(Some(to_json(&members)))
 }
 
 /// Removes `scope` from cache breakpoints. Claude Code may set the field to control cache sharing, but no platform
 /// accepts it. Source: LiteLLM, `_remove_scope_from_cache_control`.
 fn without_scopes(body: &str) -> Option<String> {
-    if !has(body, "\"scope\"") {
+    if !contains(body, "\"scope\"") {
         return None;
     }
-    let without = |body: &str, path: &[&str]| edited(body, path, &mut |mark| remove(mark, "scope"));
+    let without = |body: &str, path: &[&str]| edit_objects(body, path, &mut |mark| remove(mark, "scope"));
     let of_head = without(body, &["system|tools", "cache_control"]);
     without(of_head.as_deref().unwrap_or(body), &["messages", "content", "cache_control"]).or(of_head)
 }
 
-fn lacked_member(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
+fn unsupported_field(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
     let lacked: &[&str] = match cloud {
         // Support for other features depends on who hosts the deployment, and Azure itself names the feature when it
         // rejects one.
@@ -78,7 +84,7 @@ fn lacked_member(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, St
     has_format.then(|| ("output_config", "structured outputs (`output_config.format`)".to_owned()))
 }
 
-fn lacked_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
+fn unsupported_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
     let lacked: &[&str] = match cloud {
         Cloud::Azure => &["advisor"],
         Cloud::Vertex => &["advisor", "code_execution", "web_fetch", "mcp_toolset"],
@@ -94,12 +100,12 @@ fn lacked_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, Stri
     found.map(|name| ("tools", format!("the `{name}` tool")))
 }
 
-fn lacked_source(cloud: Cloud, body: &str) -> Option<&'static str> {
-    if cloud == Cloud::Azure || !has(body, "\"url\"") && !has(body, "\"file_id\"") {
+fn unsupported_source(cloud: Cloud, body: &str) -> Option<&'static str> {
+    if cloud == Cloud::Azure || !contains(body, "\"url\"") && !contains(body, "\"file_id\"") {
         return None;
     }
     let mut found = None;
-    for blocks in BLOCKS {
+    for blocks in BLOCK_PATHS {
         visit(body, &[blocks, &["source"]].concat(), &mut |source| {
             found = found.or(match member(source, "type") {
                 Some("\"url\"") => Some("images and documents passed by URL (only inline data)"),

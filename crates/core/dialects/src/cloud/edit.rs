@@ -12,33 +12,33 @@ pub(super) type Object<'a> = Vec<(Cow<'a, str>, &'a str)>;
 ///
 /// `edit` returns whether it changed the object. An array on the path is applied element by element, and the segment
 /// `a|b` matches either name.
-pub(super) fn edited(raw: &str, path: &[&str], edit: &mut dyn FnMut(&mut Object<'_>) -> bool) -> Option<String> {
+pub(super) fn edit_objects(raw: &str, path: &[&str], edit: &mut dyn FnMut(&mut Object<'_>) -> bool) -> Option<String> {
     if raw.starts_with('[') {
         let elements: Vec<&RawValue> = serde_json::from_str(raw).ok()?;
         // Skip nested arrays. No format uses them here, and a client could nest them without limit.
-        let mut of_object = |raw: &str| raw.starts_with('{').then(|| edited(raw, path, edit)).flatten();
+        let mut of_object = |raw: &str| raw.starts_with('{').then(|| edit_objects(raw, path, edit)).flatten();
         let new: Vec<_> = elements.iter().map(|element| of_object(element.get())).collect();
         let pairs = elements.iter().zip(&new).map(|(old, new)| new.as_deref().unwrap_or(old.get()));
         return new.iter().any(Option::is_some).then(|| array_text(|array| pairs.for_each(|raw| array.raw(raw))));
     }
     let Members(mut members) = serde_json::from_str(raw).ok()?;
-    let Some((names, rest)) = path.split_first() else { return edit(&mut members).then(|| written(&members)) };
+    let Some((names, rest)) = path.split_first() else { return edit(&mut members).then(|| to_json(&members)) };
     let is_meant = |name: &str| names.split('|').any(|meant| meant == name);
     let new: Vec<_> =
-        members.iter().map(|(name, raw)| is_meant(name).then(|| edited(raw, rest, edit)).flatten()).collect();
+        members.iter().map(|(name, raw)| is_meant(name).then(|| edit_objects(raw, rest, edit)).flatten()).collect();
     let pairs = members.iter().zip(&new).map(|((name, old), new)| (name.clone(), new.as_deref().unwrap_or(old)));
-    new.iter().any(Option::is_some).then(|| written(&pairs.collect()))
+    new.iter().any(Option::is_some).then(|| to_json(&pairs.collect()))
 }
 
 /// Calls `see` on each object at `path`.
 pub(super) fn visit(raw: &str, path: &[&str], see: &mut dyn FnMut(&Object<'_>)) {
-    edited(raw, path, &mut |object| {
+    edit_objects(raw, path, &mut |object| {
         see(object);
         false
     });
 }
 
-pub(super) fn written(members: &Object<'_>) -> String {
+pub(super) fn to_json(members: &Object<'_>) -> String {
     object_text(|object| members.iter().for_each(|(name, raw)| _ = object.raw(name, raw)))
 }
 
@@ -55,6 +55,6 @@ pub(super) fn remove(object: &mut Object<'_>, name: &str) -> bool {
 }
 
 /// Returns whether `word` occurs anywhere in the body. This is faster than parsing the body to locate it.
-pub(super) fn has(body: &str, word: &str) -> bool {
+pub(super) fn contains(body: &str, word: &str) -> bool {
     memchr::memmem::find(body.as_bytes(), word.as_bytes()).is_some()
 }

@@ -1,20 +1,20 @@
 //! Adapts OpenAI Chat Completions and Responses requests to cloud platforms.
 
 use super::Cloud;
-use super::edit::{edited, has, member, remove, visit};
+use super::edit::{contains, edit_objects, member, remove, visit};
 use crate::Error;
 use crate::json_writer::quoted;
 
 /// The name prefix of Mistral models on Vertex, which serves them on a separate path.
-pub(super) const MISTRAL: &str = "mistralai/";
+pub(super) const MISTRAL_PREFIX: &str = "mistralai/";
 
 /// Adapts a Chat Completions request for Mistral on Vertex, which expects the bare model name, rejects unknown fields
 /// and always reports usage.
 ///
 /// Sources: Google, "Mistral AI models"; LiteLLM, `vertex_ai_partner_models/main.py`.
-pub(super) fn for_mistral(name: &str, body: &str) -> Option<String> {
+pub(super) fn adapt_for_mistral(name: &str, body: &str) -> Option<String> {
     let bare = quoted(name.split('@').next().unwrap_or(name));
-    let rest = edited(body, &[], &mut |request| remove(request, "stream_options") | remove(request, "model"))?;
+    let rest = edit_objects(body, &[], &mut |request| remove(request, "stream_options") | remove(request, "model"))?;
     let rest = rest.strip_prefix('{')?;
     Some(format!("{{\"model\":{bare}{}{rest}", if rest == "}" { "" } else { "," }))
 }
@@ -23,7 +23,7 @@ pub(super) fn for_mistral(name: &str, body: &str) -> Option<String> {
 ///
 /// Source: OpenAI, "OpenAI on Amazon Bedrock", "Responses API feature availability", 2026-12.
 pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
-    if !matches!(cloud, Cloud::Bedrock | Cloud::BedrockMantle) || !has(body, "\"tools\"") {
+    if !matches!(cloud, Cloud::Bedrock | Cloud::BedrockMantle) || !contains(body, "\"tools\"") {
         return Ok(());
     }
     let mut lacked = None;
@@ -37,5 +37,5 @@ pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
         };
         lacked = lacked.take().or(found);
     });
-    lacked.map_or(Ok(()), |what| Err(cloud.lacks("tools", &what)))
+    lacked.map_or(Ok(()), |what| Err(cloud.unsupported_error("tools", &what)))
 }

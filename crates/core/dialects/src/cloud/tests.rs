@@ -4,7 +4,8 @@ use super::*;
 use serde_json::{Value, json};
 
 fn fitted(cloud: Cloud, wire: Wire, model: &str, body: &Value, said: &ClaudeHeaders) -> Result<Value, String> {
-    let fitted = cloud.fitted(wire, model, format!(" {body:#}").as_bytes(), said).map_err(|error| error.to_string())?;
+    let fitted =
+        cloud.adapt_request(wire, model, format!(" {body:#}").as_bytes(), said).map_err(|error| error.to_string())?;
     Ok(fitted.map_or_else(|| body.clone(), |text| serde_json::from_str(&text).unwrap()))
 }
 
@@ -123,10 +124,10 @@ fn gemini_gets_roles_and_no_tool_call_ids() {
 
 #[test]
 fn a_beta_is_forwarded_where_it_is_supported() {
-    assert_eq!(Cloud::Vertex.beta("prompt-caching-scope-2026-01-05"), None);
-    assert_eq!(Cloud::Bedrock.beta("advanced-tool-use-2025-11-20"), Some("tool-search-tool-2025-10-19"));
-    assert_eq!(Cloud::Bedrock.beta("interleaved-thinking-2025-05-14"), Some("interleaved-thinking-2025-05-14"));
-    assert_eq!((Cloud::Vertex.beta(""), Cloud::Azure.beta("new")), (None, Some("new")));
+    assert_eq!(Cloud::Vertex.beta_name("prompt-caching-scope-2026-01-05"), None);
+    assert_eq!(Cloud::Bedrock.beta_name("advanced-tool-use-2025-11-20"), Some("tool-search-tool-2025-10-19"));
+    assert_eq!(Cloud::Bedrock.beta_name("interleaved-thinking-2025-05-14"), Some("interleaved-thinking-2025-05-14"));
+    assert_eq!((Cloud::Vertex.beta_name(""), Cloud::Azure.beta_name("new")), (None, Some("new")));
 }
 
 #[test]

@@ -1,27 +1,27 @@
 //! Removes base64 images and audio from a response before its text is scanned, and restores them afterward. A
 //! replacement inside the encoded data would corrupt it.
 
-use crate::strings::replaced;
+use crate::strings::apply_edits;
 use memchr::memmem;
 use std::ops::Range;
 
 /// The fields that contain base64 media.
-const NAMES: [&str; 3] = ["\"b64_json\"", "\"image_base64\"", "\"audio\""];
+const MEDIA_FIELDS: [&str; 3] = ["\"b64_json\"", "\"image_base64\"", "\"audio\""];
 
 /// Returns the response with each base64 value replaced by an empty string.
-pub fn without_encoded(answer: &str) -> String {
-    replaced(answer, &places(answer).into_iter().map(|at| (at, String::new())).collect::<Vec<_>>())
+pub fn strip_base64(answer: &str) -> String {
+    apply_edits(answer, &base64_ranges(answer).into_iter().map(|at| (at, String::new())).collect::<Vec<_>>())
 }
 
 /// Restores the base64 values of the original `answer` into its edited copy `changed`.
-pub fn with_encoded(changed: &str, answer: &str) -> String {
-    let pairs = places(changed).into_iter().zip(places(answer));
-    replaced(changed, &pairs.map(|(empty, at)| (empty, answer[at].to_owned())).collect::<Vec<_>>())
+pub fn restore_base64(changed: &str, answer: &str) -> String {
+    let pairs = base64_ranges(changed).into_iter().zip(base64_ranges(answer));
+    apply_edits(changed, &pairs.map(|(empty, at)| (empty, answer[at].to_owned())).collect::<Vec<_>>())
 }
 
 /// Returns the byte ranges of the base64 values, excluding their quotes.
-fn places(text: &str) -> Vec<Range<usize>> {
-    let ends = NAMES.iter().flat_map(|name| memmem::find_iter(text.as_bytes(), name).map(|at| at + name.len()));
+fn base64_ranges(text: &str) -> Vec<Range<usize>> {
+    let ends = MEDIA_FIELDS.iter().flat_map(|name| memmem::find_iter(text.as_bytes(), name).map(|at| at + name.len()));
     let mut places: Vec<_> = ends
         .filter_map(|end| {
             let value = text[end..].trim_start().strip_prefix(':')?.trim_start().strip_prefix('"')?;

@@ -1,15 +1,15 @@
 //! Parses the usage reported by endpoints other than chat and embeddings, from a complete response or from stream
 //! events.
 
-use super::{Kind, Unit};
-use crate::chat::{AnswerSummary, ImageOptions, Keep, MediaTokens, Usage};
+use super::{EndpointKind, Unit};
+use crate::chat::{EventAction, ImageOptions, MediaTokens, ResponseSummary, Usage};
 use crate::fields::Members;
 use crate::{json, shape};
 use serde_json::Value;
 
 /// The usage that a provider has reported so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct ReportedUsage {
     /// The reported token counts.
     pub tokens: Option<Usage>,
     /// The reported quantity in the endpoint type's unit.
@@ -18,18 +18,18 @@ pub struct Told {
     pub image_options: ImageOptions,
 }
 
-impl Told {
+impl ReportedUsage {
     /// Parses the usage from a response or a stream event. Anything other than a JSON object yields no usage.
-    pub fn of(kind: &Kind, answer: &[u8]) -> Self {
-        serde_json::from_slice(answer).map(|members| Self::of_members(kind, &members)).unwrap_or_default()
+    pub fn parse(kind: &EndpointKind, answer: &[u8]) -> Self {
+        serde_json::from_slice(answer).map(|members| Self::from_members(kind, &members)).unwrap_or_default()
     }
 
-    fn of_members(kind: &Kind, members: &Members<'_>) -> Self {
+    fn from_members(kind: &EndpointKind, members: &Members<'_>) -> Self {
         let amount = kind.told.iter().find_map(|pointer| number(members, pointer));
         let scale = if kind.unit == Unit::Second { 1_000.0 } else { 1.0 };
         // Subtract an epsilon so that floating-point error does not round up to an extra millisecond.
         let amount = amount.map(|amount| (amount * scale - 1e-6).ceil() as u64);
-        let value = |name| member(members, name).and_then(shape::tree);
+        let value = |name| member(members, name).and_then(shape::parse_tree);
         // Cohere reports tokens in `meta`.
         let of_cohere = || tokens(value("meta")?.get("billed_units")?);
         let text = |name| member(members, name).map(|raw| raw.trim_matches('"'));
@@ -51,9 +51,9 @@ fn number(members: &Members<'_>, pointer: &str) -> Option<f64> {
     let (top, rest) = pointer[1..].split_at(pointer[1..].find('/').unwrap_or(pointer.len() - 1));
     let raw = member(members, top)?;
     if raw.starts_with('[') {
-        return Some(json::first_elements(raw).count() as f64);
+        return Some(json::iter_elements(raw).count() as f64);
     }
-    let value = shape::tree(raw)?;
+    let value = shape::parse_tree(raw)?;
     // vLLM reports the duration as a string.
     let found = value.pointer(rest)?;
     found.as_f64().or_else(|| found.as_str()?.parse().ok()).filter(|number| *number >= 0.0)
@@ -87,10 +87,10 @@ fn tokens(usage: &Value) -> Option<Usage> {
 ///
 /// OpenAI ends a stream with a `*.done` event, or sends a `*.completed` event for each image. vLLM ends a stream in the
 /// same way as a chat stream.
-pub fn read_event(kind: &Kind, data: &[u8], seen: &mut AnswerSummary) -> Keep {
+pub fn read_event(kind: &EndpointKind, data: &[u8], seen: &mut ResponseSummary) -> EventAction {
     seen.done |= data == b"[DONE]";
-    let Ok(members) = serde_json::from_slice::<Members<'_>>(data) else { return Keep::All };
-    let told = Told::of_members(kind, &members);
+    let Ok(members) = serde_json::from_slice::<Members<'_>>(data) else { return EventAction::All };
+    let told = ReportedUsage::from_members(kind, &members);
     let name = member(&members, "type").unwrap_or_default();
     let is_picture = kind.unit == Unit::Image && name.ends_with(".completed\"");
     seen.finished |= is_picture || name.ends_with(".done\"");
@@ -105,6 +105,6 @@ pub fn read_event(kind: &Kind, data: &[u8], seen: &mut AnswerSummary) -> Keep {
         (earlier, now) => now.or(earlier),
     };
     let amount = if is_picture { Some(before.amount.unwrap_or(0) + 1) } else { told.amount.or(before.amount) };
-    seen.told = Told { tokens, amount, image_options: before.image_options.updated(told.image_options) };
-    Keep::All
+    seen.told = ReportedUsage { tokens, amount, image_options: before.image_options.with_reported(told.image_options) };
+    EventAction::All
 }

@@ -2,31 +2,31 @@
 //!
 //! A form is represented as a JSON object of its fields, so that all intermediate steps handle a single request format.
 
-use super::{Kind, REALTIME, Sent, Unit};
-use crate::chat::Changes;
+use super::{EndpointKind, REALTIME, RequestEncoding, Unit};
+use crate::chat::RequestChanges;
 use crate::error::Error;
 use crate::fields::{Members, elements};
-use crate::request_outline::{self, RequestOutline, Top};
+use crate::request_outline::{self, RequestOutline, TopField};
 use crate::{UpstreamBody, litellm_fields, splice};
 use bytes::Bytes;
 
 /// Parses the outline of a request.
-pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, Error> {
+pub(crate) fn parse_outline(kind: &'static EndpointKind, body: &[u8]) -> Result<RequestOutline, Error> {
     let named = |name: &str| match name {
-        "model" => Some(Top::Model),
-        "metadata" => Some(Top::Other("metadata")),
-        "stream" => Some(Top::Stream),
-        "stream_options" if kind.is_like_chat() => Some(Top::StreamOptions),
+        "model" => Some(TopField::Model),
+        "metadata" => Some(TopField::Other("metadata")),
+        "stream" => Some(TopField::Stream),
+        "stream_options" if kind.is_like_chat() => Some(TopField::StreamOptions),
         // The candidates that `best_of` discards are also generated and billed.
-        "n" | "best_of" if kind.is_like_chat() => Some(Top::Choices),
-        "service_tier" => Some(Top::ServiceTier),
-        _ if kind.cap == Some(name) => kind.cap.map(Top::Cap),
+        "n" | "best_of" if kind.is_like_chat() => Some(TopField::Choices),
+        "service_tier" => Some(TopField::ServiceTier),
+        _ if kind.cap == Some(name) => kind.cap.map(TopField::Cap),
         _ => {
             let among = |names: &[&'static str]| names.iter().copied().find(|known| *known == name);
             among(kind.texts)
-                .map(Top::Prompt)
-                .or_else(|| among(kind.needs).map(Top::Other))
-                .or_else(|| litellm_fields::named(name))
+                .map(TopField::Prompt)
+                .or_else(|| among(kind.needs).map(TopField::Other))
+                .or_else(|| litellm_fields::classify(name))
         }
     };
     let mut asked = request_outline::read_kind(kind, body, named)?;
@@ -40,7 +40,8 @@ pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, E
         return Err(Error::invalid(*first, format!("Missing required parameter: '{first}'.")));
     }
     if kind.is_like_chat() {
-        let prompts = asked.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| prompts(raw)).max();
+        let prompts =
+            asked.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| count_prompts(raw)).max();
         asked.prompt_count = prompts.unwrap_or(1);
         asked.head.choices = asked.head.choices.saturating_mul(asked.prompt_count);
     }
@@ -48,7 +49,7 @@ pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, E
 }
 
 /// Returns the number of prompts in a field. An array of token IDs is one prompt.
-fn prompts(raw: &str) -> u64 {
+fn count_prompts(raw: &str) -> u64 {
     if is_numbers(raw) { 1 } else { elements("prompt", raw).map_or(1, |all| all.len().max(1) as u64) }
 }
 
@@ -63,15 +64,20 @@ pub fn is_unreadable(asked: &RequestOutline, body: &[u8]) -> bool {
     let opens_conversation = *kind == REALTIME && asked.member(body, "response").is_none();
     let has =
         |raw: &str| is_numbers(raw) || elements("", raw).is_ok_and(|all| all.iter().any(|one| is_numbers(one.raw)));
-    kind.sent == Sent::Form
+    kind.sent == RequestEncoding::Form
         || kind.unit == Unit::Page
         || opens_conversation
         || asked.prompts(body).any(|(_, raw)| has(raw))
 }
 
 /// Returns the client's request body with the upstream model name and the output token limit applied.
-pub fn outgoing(kind: &Kind, asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> UpstreamBody {
-    let changes = Changes { output_field: kind.cap.unwrap_or("max_tokens"), ..changes };
+pub fn build_upstream_body(
+    kind: &EndpointKind,
+    asked: &RequestOutline,
+    body: &Bytes,
+    changes: RequestChanges<'_>,
+) -> UpstreamBody {
+    let changes = RequestChanges { output_field: kind.cap.unwrap_or("max_tokens"), ..changes };
     UpstreamBody { body: splice::splice(asked, body, changes).0, ..UpstreamBody::default() }
 }
 

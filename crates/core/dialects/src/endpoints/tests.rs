@@ -2,17 +2,17 @@
 
 use super::*;
 use crate::Route;
-use crate::chat::{Basis, Units, Usage};
+use crate::chat::{Units, Usage, UsageBasis};
 use crate::tokens::Tokenizer;
 
-fn kind(name: &str) -> &'static Kind {
+fn kind(name: &str) -> &'static EndpointKind {
     KINDS.iter().find(|kind| kind.name == name).unwrap()
 }
 
-fn measure(name: &str, members: &str, attached: Attached) -> Measure {
+fn measure(name: &str, members: &str, attached: Attachments) -> UsageEstimate {
     let body = format!(r#"{{"model":"m",{members}}}"#);
-    Wire::head(&Route::of_kind(kind(name)), body.as_bytes()).unwrap();
-    Measure::of(kind(name), body.as_bytes(), Tokenizer::Bytes, attached)
+    Wire::parse_outline(&Route::from_kind(kind(name)), body.as_bytes()).unwrap();
+    UsageEstimate::new(kind(name), body.as_bytes(), Tokenizer::Bytes, attached)
 }
 
 fn amount(usage: Usage) -> u32 {
@@ -60,11 +60,11 @@ const CASES: [Case; 17] = [
 fn every_endpoint_reserves_its_worst_case_and_is_charged_as_reported() {
     assert_eq!(CASES.map(|case| case.0), KINDS.map(|kind| kind.name), "each row has its case");
     for (name, request, answer, held, charged) in CASES {
-        let measure = measure(name, request, Attached { milliseconds: 2_500, ..Attached::default() });
-        let used = measure.used(&Told::of(kind(name), answer.as_bytes()), false, true);
+        let measure = measure(name, request, Attachments { milliseconds: 2_500, ..Attachments::default() });
+        let used = measure.final_usage(&ReportedUsage::parse(kind(name), answer.as_bytes()), false, true);
         assert_eq!((amount(measure.worst), (amount(used.clone()), used.total())), (held, charged), "{name}");
-        assert_eq!(used.basis, Basis::Reported, "{name}");
-        assert_eq!(Kind::numbered(kind(name).number()), Some(kind(name)));
+        assert_eq!(used.basis, UsageBasis::Reported, "{name}");
+        assert_eq!(EndpointKind::from_number(kind(name).number()), Some(kind(name)));
     }
 }
 
@@ -73,17 +73,20 @@ fn unreported_usage_is_an_estimate_where_the_price_depends_on_it() {
     let by_size = measure(
         "transcriptions",
         r#""file":{}"#,
-        Attached { milliseconds: 9, is_guessed: true, ..Attached::default() },
+        Attachments { milliseconds: 9, is_guessed: true, ..Attachments::default() },
     );
-    assert_eq!(by_size.used(&Told::default(), false, true).basis, Basis::Counted);
-    assert_eq!(by_size.used(&Told { amount: Some(4), ..Told::default() }, false, true).basis, Basis::Reported);
+    assert_eq!(by_size.final_usage(&ReportedUsage::default(), false, true).basis, UsageBasis::Counted);
     assert_eq!(
-        by_size.used(&Told { amount: Some(u64::MAX), ..Told::default() }, false, true).basis,
-        Basis::Implausible
+        by_size.final_usage(&ReportedUsage { amount: Some(4), ..ReportedUsage::default() }, false, true).basis,
+        UsageBasis::Reported
     );
-    let speech = measure("speech", r#""input":"hello""#, Attached::default());
-    let used = speech.used(&Told::default(), true, false);
-    assert_eq!((used.basis, used.audio.output), (Basis::Counted, 10));
+    assert_eq!(
+        by_size.final_usage(&ReportedUsage { amount: Some(u64::MAX), ..ReportedUsage::default() }, false, true).basis,
+        UsageBasis::Implausible
+    );
+    let speech = measure("speech", r#""input":"hello""#, Attachments::default());
+    let used = speech.final_usage(&ReportedUsage::default(), true, false);
+    assert_eq!((used.basis, used.audio.output), (UsageBasis::Counted, 10));
 }
 
 #[test]
@@ -94,14 +97,17 @@ fn each_prompt_of_a_completion_has_its_choices() {
         (r#""prompt":[[1],[2]]"#, 2),
     ] {
         let body = format!(r#"{{"model":"m",{members}}}"#);
-        assert_eq!(Wire::head(&Route::of_kind(kind("completions")), body.as_bytes()).unwrap().head.choices, choices);
+        assert_eq!(
+            Wire::parse_outline(&Route::from_kind(kind("completions")), body.as_bytes()).unwrap().head.choices,
+            choices
+        );
     }
 }
 
 #[test]
 fn images_are_restored_to_their_positions() {
     let answer = r#"{"data":[{"b64_json": "AAAA","revised_prompt":"a \"b64_json\": x"},{"b64_json":"BB=="}]}"#;
-    let without = without_encoded(answer);
+    let without = strip_base64(answer);
     assert!(!without.contains("AAAA") && !without.contains("BB"), "{without}");
-    assert_eq!(with_encoded(&without.replace("a \\", "longer \\"), answer), answer.replace("a \\", "longer \\"));
+    assert_eq!(restore_base64(&without.replace("a \\", "longer \\"), answer), answer.replace("a \\", "longer \\"));
 }

@@ -1,8 +1,8 @@
 //! Computes the worst-case and the final usage of requests to endpoints other than chat and embeddings.
 
 use super::request::is_numbers;
-use super::{Gives, Kind, Told, Unit};
-use crate::chat::{Basis, ImageOptions, MediaTokens, Units, Usage};
+use super::{EndpointKind, OutputKind, ReportedUsage, Unit};
+use crate::chat::{ImageOptions, MediaTokens, Units, Usage, UsageBasis};
 use crate::fields::Members;
 use crate::json;
 use crate::tokens::{Meter, Tokenizer};
@@ -13,7 +13,7 @@ const AMOUNT_MAX: u64 = 1_000_000_000;
 
 /// The input of a request other than its text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Attached {
+pub struct Attachments {
     /// The number of files in the form.
     pub files: u64,
     /// The total duration of the audio, in milliseconds.
@@ -26,15 +26,15 @@ pub struct Attached {
 
 /// The view of a request from which an endpoint type computes its reservation. If a field is duplicated, the value that
 /// requests more is used.
-pub(super) struct Asked<'a> {
-    kind: &'static Kind,
+pub(super) struct RequestView<'a> {
+    kind: &'static EndpointKind,
     members: Members<'a>,
     tokenizer: Tokenizer,
-    pub(super) attached: Attached,
+    pub(super) attached: Attachments,
 }
 
 /// The worst-case usage to reserve for a request.
-pub(super) struct Worst {
+pub(super) struct WorstCaseUsage {
     /// The quantity in the endpoint type's unit.
     pub(super) amount: u64,
     /// The quantity to charge if the response reports none, provided that the request determines it.
@@ -47,24 +47,25 @@ pub(super) struct Worst {
     pub(super) completion: u64,
 }
 
-impl Worst {
+impl WorstCaseUsage {
     pub(super) fn exactly(amount: u64) -> Self {
         Self { amount, sure: Some(amount), prompt: 0, media_prompt: 0, completion: 0 }
     }
 }
 
-impl Asked<'_> {
-    fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+impl RequestView<'_> {
+    fn raw_values(&self, name: &str) -> impl Iterator<Item = &str> {
         self.members.0.iter().filter(move |(known, _)| known == name).map(|(_, raw)| *raw)
     }
 
-    pub(super) fn word(&self, name: &str) -> Option<String> {
-        self.all(name).filter_map(|raw| serde_json::from_str::<String>(raw).ok()).max_by_key(String::len)
+    pub(super) fn string(&self, name: &str) -> Option<String> {
+        self.raw_values(name).filter_map(|raw| serde_json::from_str::<String>(raw).ok()).max_by_key(String::len)
     }
 
     /// Returns the value of an image option. Conflicting duplicates count as `auto`, because providers differ in which one they use.
     fn image_option(&self, name: &str) -> Option<String> {
-        let mut values = self.all(name).filter(|raw| *raw != "null").map(|raw| json::string(raw).unwrap_or_default());
+        let mut values =
+            self.raw_values(name).filter(|raw| *raw != "null").map(|raw| json::string(raw).unwrap_or_default());
         let first = values.next()?;
         Some(if values.all(|other| other == first) { first } else { "auto".to_owned() })
     }
@@ -75,30 +76,33 @@ impl Asked<'_> {
 
     /// Returns the largest value of a numeric field. Numbers from a form are quoted.
     pub(super) fn number(&self, name: &str) -> Option<f64> {
-        let numbers = self.all(name).filter_map(|raw| raw.trim_matches('"').trim().parse::<f64>().ok());
+        let numbers = self.raw_values(name).filter_map(|raw| raw.trim_matches('"').trim().parse::<f64>().ok());
         numbers.filter(|number| number.is_finite()).reduce(f64::max)
     }
 
     pub(super) fn value(&self, name: &str) -> Option<Value> {
-        serde_json::from_str(self.all(name).last()?).ok()
+        serde_json::from_str(self.raw_values(name).last()?).ok()
     }
 
     pub(super) fn length(&self, name: &str) -> Option<u64> {
-        self.all(name).filter(|raw| raw.starts_with('[')).map(|raw| json::first_elements(raw).count() as u64).max()
+        self.raw_values(name)
+            .filter(|raw| raw.starts_with('['))
+            .map(|raw| json::iter_elements(raw).count() as u64)
+            .max()
     }
 
     /// Returns the token count of each text in a field that contains one or more texts.
-    pub(super) fn tokens_of_each(&self, name: &str) -> Vec<u64> {
+    pub(super) fn tokens_per_text(&self, name: &str) -> Vec<u64> {
         let each = |raw: &str| match raw.starts_with('[') && !is_numbers(raw) {
-            true => json::first_elements(raw).map(|one| self.tokens(one)).collect(),
+            true => json::iter_elements(raw).map(|one| self.tokens(one)).collect(),
             false => vec![self.tokens(raw)],
         };
-        self.all(name).flat_map(each).collect()
+        self.raw_values(name).flat_map(each).collect()
     }
 
     /// Returns the total token count of all input texts.
     pub(super) fn text_tokens(&self) -> u64 {
-        self.kind.texts.iter().flat_map(|name| self.tokens_of_each(name)).sum()
+        self.kind.texts.iter().flat_map(|name| self.tokens_per_text(name)).sum()
     }
 
     fn tokens(&self, raw: &str) -> u64 {
@@ -106,37 +110,38 @@ impl Asked<'_> {
             return memchr::memchr_iter(b',', raw.as_bytes()).count() as u64 + 1;
         }
         let mut meter = Meter::new(self.tokenizer);
-        json::written(raw, &mut |piece| meter.add(piece));
+        json::visit_raw_texts(raw, &mut |piece| meter.add(piece));
         meter.tokens()
     }
 }
 
 /// The usage estimate for a request, computed before the request is sent upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Measure {
+pub struct UsageEstimate {
     /// The endpoint type.
-    pub kind: &'static Kind,
+    pub kind: &'static EndpointKind,
     /// The worst-case usage, excluding any output that is bounded by an output token limit.
     pub worst: Usage,
     sure: Option<u64>,
     text_tokens: u64,
 }
 
-impl Measure {
+impl UsageEstimate {
     /// Estimates the usage of a request whose outline has already been parsed.
-    pub fn of(kind: &'static Kind, body: &[u8], tokenizer: Tokenizer, attached: Attached) -> Self {
+    pub fn new(kind: &'static EndpointKind, body: &[u8], tokenizer: Tokenizer, attached: Attachments) -> Self {
         let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
-        let asked = Asked { kind, members, tokenizer, attached };
-        let Worst { amount, sure, prompt, media_prompt, completion } = (kind.worst)(&asked);
+        let asked = RequestView { kind, members, tokenizer, attached };
+        let WorstCaseUsage { amount, sure, prompt, media_prompt, completion } = (kind.worst)(&asked);
         let mut worst = Usage {
             prompt: prompt.saturating_add(media_prompt),
             completion,
             units: units(kind.unit, amount),
             image_options: if kind.unit == Unit::Image { asked.image_options() } else { ImageOptions::default() },
-            basis: Basis::Counted,
+            basis: UsageBasis::Counted,
             ..Usage::default()
         };
-        *kind.media_of(&mut worst) = MediaTokens::new(media_prompt, 0, if writes_media(kind) { completion } else { 0 });
+        *kind.media_tokens_mut(&mut worst) =
+            MediaTokens::new(media_prompt, 0, if writes_media(kind) { completion } else { 0 });
         Self { kind, worst, sure, text_tokens: prompt }
     }
 
@@ -149,15 +154,15 @@ impl Measure {
     ///
     /// Unreported quantities fall back to the worst case. `by_tokens` and `by_unit` specify what the price depends on,
     /// and the result is marked as an estimate only where an unreported quantity affects the price.
-    pub fn used(&self, told: &Told, by_tokens: bool, by_unit: bool) -> Usage {
+    pub fn final_usage(&self, told: &ReportedUsage, by_tokens: bool, by_unit: bool) -> Usage {
         if told.amount.is_some_and(|amount| amount > AMOUNT_MAX) {
-            return Usage { basis: Basis::Implausible, ..self.worst.clone() };
+            return Usage { basis: UsageBasis::Implausible, ..self.worst.clone() };
         }
         let tokens = match told.tokens.clone() {
-            _ if self.kind.gives == Gives::Lookup => Usage::default(),
+            _ if self.kind.gives == OutputKind::Lookup => Usage::default(),
             Some(mut told) => {
                 let completion = u32::try_from(told.completion).unwrap_or(u32::MAX);
-                let media = self.kind.media_of(&mut told);
+                let media = self.kind.media_tokens_mut(&mut told);
                 if writes_media(self.kind) && media.output == 0 {
                     media.output = completion;
                 }
@@ -167,22 +172,22 @@ impl Measure {
             None => Usage { prompt: self.text_tokens(), ..Usage::default() },
         };
         let image_options = match self.kind.unit {
-            Unit::Image => self.worst.image_options.updated(told.image_options),
+            Unit::Image => self.worst.image_options.with_reported(told.image_options),
             _ => ImageOptions::default(),
         };
-        let tokens = Usage { image_options, ..tokens.bounded(self.worst.prompt, self.worst.total()) };
+        let tokens = Usage { image_options, ..tokens.clamp_to_plausible(self.worst.prompt, self.worst.total()) };
         match told.amount.or(self.sure) {
             Some(amount) => Usage { units: units(self.kind.unit, amount), ..tokens },
             None if by_unit || told.tokens.is_none() => {
-                Usage { units: self.worst.units, basis: Basis::Counted, ..tokens }
+                Usage { units: self.worst.units, basis: UsageBasis::Counted, ..tokens }
             }
             None => tokens,
         }
     }
 }
 
-fn writes_media(kind: &Kind) -> bool {
-    matches!(kind.gives, Gives::Pictures | Gives::Sound)
+fn writes_media(kind: &EndpointKind) -> bool {
+    matches!(kind.gives, OutputKind::Pictures | OutputKind::Sound)
 }
 
 fn units(unit: Unit, amount: u64) -> Units {

@@ -3,73 +3,78 @@
 use super::schema::json_schema;
 use super::tool_call_ids::Calls;
 use crate::chat::{
-    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
-    ToolUse,
+    Effort, Format, Media, MediaKind, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
+    ToolChoice, ToolUse,
 };
 use crate::error::Error;
-use crate::fields::{At, Fields, wrong};
+use crate::fields::{Fields, JsonNode, type_error};
 use crate::signatures;
 
 /// Parses a complete request.
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
-pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = At::request(body).message()?;
+pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
+    let mut top = JsonNode::root(body).proto_fields()?;
     // These fields concern only Google's own accounting.
     top.ignore(&["model", "labels", "serviceTier", "store", "cacheControl"]);
-    safety(&mut top)?;
+    check_safety_settings(&mut top)?;
     // `cachedContent` refers to earlier content that is stored at Google.
-    top.refuse_unless("cachedContent", "\"\"")?;
+    top.reject_unless("cachedContent", "\"\"")?;
     let mut request = Request::default();
     let mut calls = Calls::default();
     if let Some(system) = top.value("systemInstruction") {
-        content(&mut request, &mut calls, &system, Some(Role::System))?;
+        parse_content(&mut request, &mut calls, &system, Some(Role::System))?;
     }
     if let Some(contents) = top.value("contents") {
         // Google also accepts a single turn that is not wrapped in an array.
         let turns = if contents.raw.starts_with('{') { vec![contents] } else { contents.elements()? };
-        turns.iter().try_for_each(|one| content(&mut request, &mut calls, one, None))?;
+        turns.iter().try_for_each(|one| parse_content(&mut request, &mut calls, one, None))?;
     }
     for tool in top.array("tools")? {
-        let mut tool = tool.message()?;
+        let mut tool = tool.proto_fields()?;
         for function in tool.array("functionDeclarations")? {
-            request.tools.push(self::function(&function)?);
+            request.tools.push(self::parse_function(&function)?);
         }
-        tool.leave_rest();
+        tool.omit_rest();
     }
-    if let Some(mut config) = top.message("toolConfig")? {
-        if let Some(calling) = config.message("functionCallingConfig")? {
-            request.choice = choice(calling)?;
+    if let Some(mut config) = top.proto_object("toolConfig")? {
+        if let Some(calling) = config.proto_object("functionCallingConfig")? {
+            request.choice = parse_tool_choice(calling)?;
         }
-        config.leave_rest();
+        config.omit_rest();
     }
-    if let Some(config) = top.message("generationConfig")? {
-        generation(&mut request, config)?;
+    if let Some(config) = top.proto_object("generationConfig")? {
+        parse_generation_config(&mut request, config)?;
     }
-    request.left_out.extend(top.rest_left_out());
+    request.left_out.extend(top.into_omitted());
     Ok(request)
 }
 
 /// Rejects safety settings that block content, because no other provider has these filters. Settings that allow all
 /// content are ignored.
-fn safety(top: &mut Fields<'_>) -> Result<(), Error> {
+fn check_safety_settings(top: &mut Fields<'_>) -> Result<(), Error> {
     for setting in top.array("safetySettings")? {
-        let mut setting = setting.message()?;
+        let mut setting = setting.proto_fields()?;
         let threshold = setting.text("threshold")?;
         if !matches!(threshold.as_deref(), None | Some("BLOCK_NONE" | "OFF" | "HARM_BLOCK_THRESHOLD_UNSPECIFIED")) {
-            return Err(setting.refused("threshold"));
+            return Err(setting.unsupported_error("threshold"));
         }
     }
-    top.refuse_unless("modelArmorConfig", "{}")
+    top.reject_unless("modelArmorConfig", "{}")
 }
 
-fn content(request: &mut Request, calls: &mut Calls, one: &At<'_>, role: Option<Role>) -> Result<(), Error> {
-    if let (Some(role), Some(text)) = (role, Text::of_value(one.raw)) {
-        request.say(role, Part::Text(text));
+fn parse_content(
+    request: &mut Request,
+    calls: &mut Calls,
+    one: &JsonNode<'_>,
+    role: Option<Role>,
+) -> Result<(), Error> {
+    if let (Some(role), Some(text)) = (role, Text::from_json(one.raw)) {
+        request.push_part(role, Part::Text(text));
         return Ok(());
     }
-    let mut fields = one.message()?;
+    let mut fields = one.proto_fields()?;
     let said = fields.text("role")?;
     let role = match (role, said.as_deref()) {
         (Some(role), _) => role,
@@ -80,104 +85,107 @@ fn content(request: &mut Request, calls: &mut Calls, one: &At<'_>, role: Option<
     };
     for part in fields.array("parts")? {
         if is_hosted(&part) {
-            fields.leave("parts");
+            fields.omit("parts");
             continue;
         }
-        let mut part = self::part(calls, &part)?;
-        calls.note(&part);
+        let mut part = self::parse_part(calls, &part)?;
+        calls.record(&part);
         if let Part::ToolUse(call) = &mut part
-            && let Some(text) = call.signature.as_deref().and_then(signatures::carried)
+            && let Some(text) = call.signature.as_deref().and_then(signatures::decode_reasoning)
         {
             call.signature = None;
-            request.say(role, Part::Thinking { text, signature: None });
+            request.push_part(role, Part::Thinking { text, signature: None });
         }
-        request.say(role, part);
+        request.push_part(role, part);
     }
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(())
 }
 
 /// Returns whether a part is a step of a tool that Google runs. The text parts contain the outcome of such steps.
-fn is_hosted(part: &At<'_>) -> bool {
-    let Ok(mut fields) = part.message() else { return false };
+fn is_hosted(part: &JsonNode<'_>) -> bool {
+    let Ok(mut fields) = part.proto_fields() else { return false };
     ["executableCode", "codeExecutionResult", "toolCall", "toolResponse"].iter().any(|name| fields.take(name).is_some())
 }
 
-fn part(calls: &mut Calls, part: &At<'_>) -> Result<Part, Error> {
-    let mut fields = part.message()?;
+fn parse_part(calls: &mut Calls, part: &JsonNode<'_>) -> Result<Part, Error> {
+    let mut fields = part.proto_fields()?;
     let signature = fields.text("thoughtSignature")?;
     let is_thought = fields.flag("thought")? == Some(true);
     // The media resolution setting is specific to Google.
     fields.ignore(&["mediaResolution", "partMetadata"]);
-    let part = if let Some(text) = fields.carried("text")? {
-        if is_thought { Part::Thinking { text: text.said().into_owned(), signature } } else { Part::Text(text) }
-    } else if let Some(mut data) = fields.message("inlineData")? {
-        let mime = data.need_text("mimeType")?;
+    let part = if let Some(text) = fields.raw_text("text")? {
+        if is_thought { Part::Thinking { text: text.decode().into_owned(), signature } } else { Part::Text(text) }
+    } else if let Some(mut data) = fields.proto_object("inlineData")? {
+        let mime = data.require_text("mimeType")?;
         let name = data.text("displayName")?;
-        let kind = kind(&mime).ok_or_else(|| data.refused("mimeType"))?;
-        let source = Source::Inline { mime, data: standard_base64(data.need_text("data")?) };
-        data.leave_rest();
+        let kind = media_kind(&mime).ok_or_else(|| data.unsupported_error("mimeType"))?;
+        let source = Source::Inline { mime, data: standard_base64(data.require_text("data")?) };
+        data.omit_rest();
         Part::Media(Media { kind, source, name })
-    } else if let Some(mut data) = fields.message("fileData")? {
+    } else if let Some(mut data) = fields.proto_object("fileData")? {
         let mime = data.text("mimeType")?;
         let name = data.text("displayName")?;
-        let kind = mime.as_deref().map_or(Some(Kind::Image), kind).ok_or_else(|| data.refused("mimeType"))?;
-        let source = Source::Url { url: data.need_text("fileUri")?, mime };
-        data.leave_rest();
+        let kind = mime
+            .as_deref()
+            .map_or(Some(MediaKind::Image), media_kind)
+            .ok_or_else(|| data.unsupported_error("mimeType"))?;
+        let source = Source::Url { url: data.require_text("fileUri")?, mime };
+        data.omit_rest();
         Part::Media(Media { kind, source, name })
-    } else if let Some(call) = fields.message("functionCall")? {
-        Part::ToolUse(self::call(calls, call, signature)?)
-    } else if let Some(response) = fields.message("functionResponse")? {
-        result(calls, response)?
+    } else if let Some(call) = fields.proto_object("functionCall")? {
+        Part::ToolUse(self::parse_call(calls, call, signature)?)
+    } else if let Some(response) = fields.proto_object("functionResponse")? {
+        parse_result(calls, response)?
     } else {
-        fields.leave_rest();
-        return Err(wrong(&part.path(), "a part with text, data or a function call"));
+        fields.omit_rest();
+        return Err(type_error(&part.path(), "a part with text, data or a function call"));
     };
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(part)
 }
 
-fn call(calls: &Calls, mut call: Fields<'_>, signature: Option<String>) -> Result<ToolUse, Error> {
-    let name = call.need_text("name")?;
+fn parse_call(calls: &Calls, mut call: Fields<'_>, signature: Option<String>) -> Result<ToolUse, Error> {
+    let name = call.require_text("name")?;
     let input = call.take("args").unwrap_or("{}").to_owned();
     let id = call.text("id")?.filter(|id| !id.is_empty()).unwrap_or_else(|| calls.next_id(&name));
-    call.leave_rest();
+    call.omit_rest();
     Ok(ToolUse { id, name, input, signature })
 }
 
-fn result(calls: &mut Calls, mut response: Fields<'_>) -> Result<Part, Error> {
-    let name = response.need_text("name")?;
-    let id = response.text("id")?.filter(|id| !id.is_empty()).unwrap_or_else(|| calls.open_id(&name));
+fn parse_result(calls: &mut Calls, mut response: Fields<'_>) -> Result<Part, Error> {
+    let name = response.require_text("name")?;
+    let id = response.text("id")?.filter(|id| !id.is_empty()).unwrap_or_else(|| calls.pending_call_id(&name));
     let raw = response.take("response").unwrap_or("{}");
     let mut is_error = false;
     let mut text = None;
     // Google defines a meaning for two fields of the response: the output and the error.
-    if let Ok(mut fields) = Fields::of("", raw) {
+    if let Ok(mut fields) = Fields::parse("", raw) {
         let output = fields.take("output").or(fields.take("result"));
         let error = fields.take("error");
-        if fields.done().is_ok()
+        if fields.finish().is_ok()
             && let Some(only) = output.xor(error)
         {
             is_error = error.is_some();
-            text = Some(Text::of_value(only).unwrap_or_else(|| only.into()));
+            text = Some(Text::from_json(only).unwrap_or_else(|| only.into()));
         }
     }
     let mut parts = vec![Part::Text(text.unwrap_or_else(|| raw.into()))];
     for media in response.array("parts")? {
-        let part = part(calls, &media)?;
+        let part = parse_part(calls, &media)?;
         // A nested result uses up its call too, so that a call's ID is not copied for every one of them.
-        calls.note(&part);
+        calls.record(&part);
         parts.push(part);
     }
-    response.leave_rest();
+    response.omit_rest();
     Ok(Part::ToolResult { id, parts, is_error })
 }
 
-fn kind(mime: &str) -> Option<Kind> {
+fn media_kind(mime: &str) -> Option<MediaKind> {
     match mime.split('/').next() {
-        Some("image") => Some(Kind::Image),
-        Some("audio") => Some(Kind::Audio),
-        Some("application" | "text") => Some(Kind::Document),
+        Some("image") => Some(MediaKind::Image),
+        Some("audio") => Some(MediaKind::Audio),
+        Some("application" | "text") => Some(MediaKind::Document),
         _ => None,
     }
 }
@@ -188,10 +196,10 @@ fn standard_base64(data: String) -> String {
     if data.contains(['-', '_']) { data.replace('-', "+").replace('_', "/") } else { data }
 }
 
-fn function(function: &At<'_>) -> Result<Tool, Error> {
-    let mut fields = function.message()?;
-    let name = fields.need_text("name")?;
-    let description = fields.carried("description")?;
+fn parse_function(function: &JsonNode<'_>) -> Result<Tool, Error> {
+    let mut fields = function.proto_fields()?;
+    let name = fields.require_text("name")?;
+    let description = fields.raw_text("description")?;
     let schema = match (fields.take("parametersJsonSchema"), fields.take("parameters")) {
         (Some(raw), _) => Some(raw.to_owned()),
         (None, Some(raw)) => Some(json_schema(&fields.path("parameters"), raw)?),
@@ -199,30 +207,30 @@ fn function(function: &At<'_>) -> Result<Tool, Error> {
     };
     // The response schema is not needed, because the model receives the function's output in the tool result.
     fields.ignore(&["response", "responseJsonSchema"]);
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(Tool { name, description, schema, strict: None })
 }
 
-fn choice(mut calling: Fields<'_>) -> Result<Option<Choice>, Error> {
+fn parse_tool_choice(mut calling: Fields<'_>) -> Result<Option<ToolChoice>, Error> {
     let names = calling.texts("allowedFunctionNames")?;
     let choice = match calling.text("mode")?.as_deref() {
         None | Some("MODE_UNSPECIFIED") => None,
-        Some("AUTO" | "VALIDATED") if names.is_empty() => Some(Choice::Auto),
-        Some("ANY") => Some(Choice::Any(names)),
-        Some("NONE") => Some(Choice::None),
-        Some(_) => return Err(calling.refused("mode")),
+        Some("AUTO" | "VALIDATED") if names.is_empty() => Some(ToolChoice::Auto),
+        Some("ANY") => Some(ToolChoice::Any(names)),
+        Some("NONE") => Some(ToolChoice::None),
+        Some(_) => return Err(calling.unsupported_error("mode")),
     };
-    calling.leave_rest();
+    calling.omit_rest();
     Ok(choice)
 }
 
-fn generation(request: &mut Request, mut config: Fields<'_>) -> Result<(), Error> {
+fn parse_generation_config(request: &mut Request, mut config: Fields<'_>) -> Result<(), Error> {
     config.ignore(&["maxOutputTokens", "mediaResolution"]);
     request.sampling = Sampling {
         temperature: config.number("temperature")?,
         top_p: config.number("topP")?,
         top_k: config.number("topK")?.map(|value| value as i64),
-        seed: config.whole("seed")?,
+        seed: config.integer("seed")?,
         presence_penalty: config.number("presencePenalty")?,
         frequency_penalty: config.number("frequencyPenalty")?,
     };
@@ -236,10 +244,10 @@ fn generation(request: &mut Request, mut config: Fields<'_>) -> Result<(), Error
         (None | Some("text/plain"), None) => Format::Text,
         (_, Some(schema)) => Format::Schema { name: None, schema, strict: None },
         (Some("application/json"), None) => Format::Json,
-        (Some(_), None) => return Err(config.refused("responseMimeType")),
+        (Some(_), None) => return Err(config.unsupported_error("responseMimeType")),
     };
-    if let Some(thinking) = config.message("thinkingConfig")? {
-        request.reasoning = Some(self::thinking(thinking)?);
+    if let Some(thinking) = config.proto_object("thinkingConfig")? {
+        request.reasoning = Some(self::parse_thinking(thinking)?);
     }
     for (name, usual) in [
         ("candidateCount", "1"),
@@ -247,24 +255,24 @@ fn generation(request: &mut Request, mut config: Fields<'_>) -> Result<(), Error
         ("responseLogprobs", "false"),
         ("logprobs", "0"),
     ] {
-        config.refuse_unless(name, usual)?;
+        config.reject_unless(name, usual)?;
     }
-    config.leave_rest();
+    config.omit_rest();
     Ok(())
 }
 
-fn thinking(mut config: Fields<'_>) -> Result<Reasoning, Error> {
+fn parse_thinking(mut config: Fields<'_>) -> Result<Reasoning, Error> {
     let is_shown = config.flag("includeThoughts")?;
     let level = config.text("thinkingLevel")?.filter(|word| word != "THINKING_LEVEL_UNSPECIFIED");
-    let how = match (config.whole("thinkingBudget")?, level) {
+    let how = match (config.integer("thinkingBudget")?, level) {
         (Some(0), _) => Thinking::Off,
         (Some(tokens), _) => u64::try_from(tokens).map_or(Thinking::Free, Thinking::Budget),
         (None, Some(word)) => {
-            let effort = Effort::of(&word.to_ascii_lowercase());
-            Thinking::Effort(effort.ok_or_else(|| config.refused("thinkingLevel"))?)
+            let effort = Effort::parse(&word.to_ascii_lowercase());
+            Thinking::Effort(effort.ok_or_else(|| config.unsupported_error("thinkingLevel"))?)
         }
         (None, None) => Thinking::Free,
     };
-    config.leave_rest();
+    config.omit_rest();
     Ok(Reasoning { how, is_shown })
 }

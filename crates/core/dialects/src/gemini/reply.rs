@@ -2,20 +2,20 @@
 //!
 //! A stream uses server-sent events if the client requested `alt=sse`, and is a JSON array otherwise.
 
-use crate::chat::{Answer, Block, BlockContent, Event, Stop, Usage, arguments};
+use crate::chat::{Block, BlockContent, Event, ModelResponse, StopReason, Usage, arguments};
 use crate::json_writer::{Array, Object, object, object_text};
-use crate::{Meta, signatures, sse};
+use crate::{ResponseMeta, signatures, sse};
 
 /// The state of a Gemini stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    meta: Meta,
+    meta: ResponseMeta,
     /// The open tool call, which is buffered because Gemini sends each call as a single part.
     call: Option<BlockContent>,
     is_thinking: bool,
     /// The unsigned reasoning text, buffered until it is attached to the next tool call.
     reasoning: String,
-    stop: Option<Stop>,
+    stop: Option<StopReason>,
     usage: Option<Usage>,
     framing: Framing,
 }
@@ -34,7 +34,7 @@ impl Framing {
     }
 
     /// Writes one element of the stream.
-    pub fn put(&mut self, out: &mut Vec<u8>, text: &str) {
+    pub fn write_element(&mut self, out: &mut Vec<u8>, text: &str) {
         if !self.is_array {
             return sse::write(out, None, text);
         }
@@ -51,21 +51,21 @@ impl Framing {
 }
 
 impl Writer {
-    pub(crate) fn new(meta: Meta) -> Self {
+    pub(crate) fn new(meta: ResponseMeta) -> Self {
         let framing = Framing::new(meta.is_array);
         Self { meta, call: None, is_thinking: false, reasoning: String::new(), stop: None, usage: None, framing }
     }
 
     pub(crate) fn end_array(&mut self, error: &str, out: &mut Vec<u8>) -> bool {
         if self.framing.is_array {
-            self.framing.put(out, error);
+            self.framing.write_element(out, error);
             self.framing.end(out);
         }
         self.framing.is_array
     }
 
     /// Writes `event` to `out` as Gemini stream chunks.
-    pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
+    pub(crate) fn write_event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
             Event::Open(block) => {
                 self.end_call(out);
@@ -81,7 +81,7 @@ impl Writer {
                     if is_thinking {
                         self.reasoning.push_str(&text);
                     }
-                    self.parts(out, |parts| parts.object(|o| text_part(o, &text, is_thinking)));
+                    self.write_parts(out, |parts| parts.object(|o| write_text_part(o, &text, is_thinking)));
                 }
             },
             Event::Signature(text) => match &mut self.call {
@@ -89,9 +89,9 @@ impl Writer {
                 None => {
                     let is_thinking = self.is_thinking;
                     self.reasoning.clear();
-                    self.parts(out, |parts| {
+                    self.write_parts(out, |parts| {
                         parts.object(|o| {
-                            text_part(o, "", is_thinking);
+                            write_text_part(o, "", is_thinking);
                             o.text("thoughtSignature", &text);
                         });
                     });
@@ -112,55 +112,55 @@ impl Writer {
                     o.object("content", |o| {
                         o.array("parts", |parts| parts.object(|o| _ = o.text("text", ""))).text("role", "model");
                     });
-                    o.text("finishReason", finish_reason(self.stop.as_ref())).whole("index", 0);
+                    o.text("finishReason", finish_reason(self.stop.as_ref())).integer("index", 0);
                 });
             });
-            closing(o, &self.meta, self.usage.as_ref());
+            write_metadata(o, &self.meta, self.usage.as_ref());
         });
-        self.framing.put(out, &text);
+        self.framing.write_element(out, &text);
         self.framing.end(out);
     }
 
     /// Returns the number of bytes buffered for unsigned reasoning and for the open tool call.
-    pub(crate) fn held_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.reasoning.len() + self.call.as_ref().map_or(0, |call| call.text.len())
     }
 
     fn end_call(&mut self, out: &mut Vec<u8>) {
         if let Some(mut said) = self.call.take() {
-            take_along(&mut said, &mut self.reasoning);
-            self.parts(out, |parts| parts.object(|o| part(o, &said)));
+            attach_reasoning(&mut said, &mut self.reasoning);
+            self.write_parts(out, |parts| parts.object(|o| write_part(o, &said)));
         }
     }
 
-    fn parts(&mut self, out: &mut Vec<u8>, parts: impl FnOnce(&mut Array<'_>)) {
+    fn write_parts(&mut self, out: &mut Vec<u8>, parts: impl FnOnce(&mut Array<'_>)) {
         let text = object_text(|o| {
             o.array("candidates", |candidates| {
                 candidates.object(|o| {
-                    o.object("content", |o| _ = o.array("parts", parts).text("role", "model")).whole("index", 0);
+                    o.object("content", |o| _ = o.array("parts", parts).text("role", "model")).integer("index", 0);
                 });
             });
-            closing(o, &self.meta, None);
+            write_metadata(o, &self.meta, None);
         });
-        self.framing.put(out, &text);
+        self.framing.write_element(out, &text);
     }
 }
 
 /// Stores the preceding reasoning in the signature of a tool call that has no signature.
-fn take_along(call: &mut BlockContent, reasoning: &mut String) {
+fn attach_reasoning(call: &mut BlockContent, reasoning: &mut String) {
     if call.signature.is_none() && !reasoning.is_empty() {
-        call.signature = Some(signatures::carry(&std::mem::take(reasoning)));
+        call.signature = Some(signatures::encode_reasoning(&std::mem::take(reasoning)));
     }
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
+pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
     let mut blocks = answer.blocks.clone();
     let mut reasoning = String::new();
     for said in &mut blocks {
         match said.block {
             Block::Thinking if said.signature.is_none() => reasoning.push_str(&said.text),
-            Block::Tool { .. } => take_along(said, &mut reasoning),
+            Block::Tool { .. } => attach_reasoning(said, &mut reasoning),
             _ => {}
         }
     }
@@ -171,19 +171,19 @@ pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
                 o.object("content", |o| {
                     o.array("parts", |parts| {
                         let said = blocks.iter().filter(|said| !matches!(said.block, Block::Redacted(_)));
-                        said.for_each(|said| parts.object(|o| part(o, said)));
+                        said.for_each(|said| parts.object(|o| write_part(o, said)));
                     });
                     o.text("role", "model");
                 });
-                o.text("finishReason", finish_reason(answer.stop.as_ref())).whole("index", 0);
+                o.text("finishReason", finish_reason(answer.stop.as_ref())).integer("index", 0);
             });
         });
-        closing(o, meta, answer.usage.as_ref());
+        write_metadata(o, meta, answer.usage.as_ref());
     });
     out
 }
 
-fn part(o: &mut Object<'_>, said: &BlockContent) {
+fn write_part(o: &mut Object<'_>, said: &BlockContent) {
     match &said.block {
         Block::Tool { id, name } => {
             let args = arguments(&said.text);
@@ -199,41 +199,41 @@ fn part(o: &mut Object<'_>, said: &BlockContent) {
                 };
             });
         }
-        block => text_part(o, &said.text, *block == Block::Thinking),
+        block => write_text_part(o, &said.text, *block == Block::Thinking),
     }
     if let Some(signature) = &said.signature {
         o.text("thoughtSignature", signature);
     }
 }
 
-fn text_part(o: &mut Object<'_>, text: &str, is_thinking: bool) {
+fn write_text_part(o: &mut Object<'_>, text: &str, is_thinking: bool) {
     o.text("text", text);
     if is_thinking {
         o.flag("thought", true);
     }
 }
 
-fn finish_reason(stop: Option<&Stop>) -> &'static str {
+fn finish_reason(stop: Option<&StopReason>) -> &'static str {
     match stop {
-        Some(Stop::Length | Stop::Context) => "MAX_TOKENS",
-        Some(Stop::Filter | Stop::Refusal) => "SAFETY",
-        Some(Stop::Malformed) => "MALFORMED_FUNCTION_CALL",
-        Some(Stop::Pause) => "OTHER",
+        Some(StopReason::Length | StopReason::Context) => "MAX_TOKENS",
+        Some(StopReason::Filter | StopReason::Refusal) => "SAFETY",
+        Some(StopReason::Malformed) => "MALFORMED_FUNCTION_CALL",
+        Some(StopReason::Pause) => "OTHER",
         _ => "STOP",
     }
 }
 
-fn closing(o: &mut Object<'_>, meta: &Meta, usage: Option<&Usage>) {
+fn write_metadata(o: &mut Object<'_>, meta: &ResponseMeta, usage: Option<&Usage>) {
     if let Some(usage) = usage {
         o.object("usageMetadata", |o| {
-            o.whole("promptTokenCount", usage.prompt);
-            o.whole("candidatesTokenCount", usage.completion.saturating_sub(usage.reasoning));
-            o.whole("totalTokenCount", usage.total());
+            o.integer("promptTokenCount", usage.prompt);
+            o.integer("candidatesTokenCount", usage.completion.saturating_sub(usage.reasoning));
+            o.integer("totalTokenCount", usage.total());
             if usage.cached > 0 {
-                o.whole("cachedContentTokenCount", usage.cached);
+                o.integer("cachedContentTokenCount", usage.cached);
             }
             if usage.reasoning > 0 {
-                o.whole("thoughtsTokenCount", usage.reasoning);
+                o.integer("thoughtsTokenCount", usage.reasoning);
             }
         });
     }

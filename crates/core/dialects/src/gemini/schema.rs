@@ -3,7 +3,7 @@
 //! Type names become lowercase, and `nullable` becomes the `null` type. Field order is preserved.
 
 use crate::error::Error;
-use crate::fields::{Members, camel, wrong};
+use crate::fields::{Members, to_camel_case, type_error};
 use crate::json;
 use crate::json_writer::{Object, object_text, quoted};
 use std::fmt;
@@ -30,8 +30,8 @@ impl fmt::Display for Path<'_> {
 }
 
 impl Path<'_> {
-    fn expected(&self, what: &str) -> Error {
-        wrong(&self.to_string(), what)
+    fn type_error(&self, what: &str) -> Error {
+        type_error(&self.to_string(), what)
     }
 }
 
@@ -46,10 +46,10 @@ pub(super) fn json_schema(at: &str, raw: &str) -> Result<String, Error> {
 }
 
 fn write_schema(o: &mut Object<'_>, at: &Path<'_>, raw: &str, depth: usize) -> Result<(), Error> {
-    let depth = depth.checked_sub(1).ok_or_else(|| at.expected("a less deeply nested schema"))?;
-    let Members(members) = Members::of(raw).ok_or_else(|| at.expected("a schema"))?;
+    let depth = depth.checked_sub(1).ok_or_else(|| at.type_error("a less deeply nested schema"))?;
+    let Members(members) = Members::parse(raw).ok_or_else(|| at.type_error("a schema"))?;
     let is_nullable = members.iter().any(|(name, raw)| name == "nullable" && *raw == "true");
-    members.iter().try_for_each(|(name, raw)| write_member(o, at, (&camel(name), raw), is_nullable, depth))
+    members.iter().try_for_each(|(name, raw)| write_member(o, at, (&to_camel_case(name), raw), is_nullable, depth))
 }
 
 fn write_member(
@@ -64,7 +64,7 @@ fn write_member(
     match name {
         "nullable" | "propertyOrdering" | "example" => {}
         "type" => {
-            let kind = quoted(&json::string(raw).ok_or_else(|| at.expected("a string"))?.to_ascii_lowercase());
+            let kind = quoted(&json::string(raw).ok_or_else(|| at.type_error("a string"))?.to_ascii_lowercase());
             o.raw(name, &if is_nullable { format!(r#"[{kind},"null"]"#) } else { kind });
         }
         "items" | "additionalProperties" if raw.starts_with('{') => {
@@ -74,9 +74,9 @@ fn write_member(
             let name = if name == "defs" { "$defs" } else { name };
             o.object(name, |o| written = write_named_schemas(o, &at, raw, depth));
         }
-        "anyOf" if !raw.starts_with('[') => return Err(at.expected("an array")),
+        "anyOf" if !raw.starts_with('[') => return Err(at.type_error("an array")),
         "anyOf" => {
-            o.each(name, json::first_elements(raw).enumerate(), |array, (index, raw)| {
+            o.try_array(name, json::iter_elements(raw).enumerate(), |array, (index, raw)| {
                 let mut written = Ok(());
                 array.object(|o| written = write_schema(o, &Path::Element(&at, index), raw, depth));
                 written
@@ -86,7 +86,7 @@ fn write_member(
         "minItems" | "maxItems" | "minLength" | "maxLength" | "minProperties" | "maxProperties" => {
             let digits = raw.trim_matches('"');
             if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-                return Err(at.expected("an integer"));
+                return Err(at.type_error("an integer"));
             }
             o.raw(name, digits);
         }
@@ -98,7 +98,7 @@ fn write_member(
 }
 
 fn write_named_schemas(o: &mut Object<'_>, at: &Path<'_>, raw: &str, depth: usize) -> Result<(), Error> {
-    let Members(members) = Members::of(raw).ok_or_else(|| at.expected("an object"))?;
+    let Members(members) = Members::parse(raw).ok_or_else(|| at.type_error("an object"))?;
     members.iter().try_for_each(|(name, raw)| {
         let mut written = Ok(());
         o.object(name, |o| written = write_schema(o, &Path::Member(at, name), raw, depth));

@@ -2,8 +2,8 @@
 //! non-streaming response has the same structure as a stream chunk.
 
 use super::usage::{Counts, Grounding, Searches};
-use crate::chat::{Block, Event, Failure, Stop};
-use crate::json::{self, soft};
+use crate::chat::{Block, Event, Failure, StopReason};
+use crate::json::{self, lenient};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     began: bool,
-    open: Option<Kind>,
+    open: Option<BlockKind>,
     calls: u64,
     searches: Searches,
     /// The model that generates the response.
@@ -21,7 +21,7 @@ pub(crate) struct Reader {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum BlockKind {
     Text,
     Thinking,
 }
@@ -29,14 +29,14 @@ enum Kind {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Chunk<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     response_id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     model_version: Option<String>,
     #[serde(borrow, default)]
     candidates: Vec<Candidate<'a>>,
     prompt_feedback: Option<Feedback>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     usage_metadata: Option<Counts>,
     #[serde(borrow)]
     error: Option<&'a RawValue>,
@@ -49,9 +49,9 @@ struct Candidate<'a> {
     index: u64,
     #[serde(borrow)]
     content: Option<Content<'a>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     finish_reason: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     grounding_metadata: Option<Grounding>,
 }
 
@@ -64,11 +64,11 @@ struct Content<'a> {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Part<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     text: Option<String>,
     #[serde(default)]
     thought: bool,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     thought_signature: Option<String>,
     #[serde(borrow)]
     function_call: Option<Call<'a>>,
@@ -76,9 +76,9 @@ struct Part<'a> {
 
 #[derive(Deserialize)]
 struct Call<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     name: Option<String>,
     #[serde(borrow)]
     args: Option<&'a RawValue>,
@@ -87,7 +87,7 @@ struct Call<'a> {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Feedback {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     block_reason: Option<String>,
 }
 
@@ -104,7 +104,7 @@ impl Reader {
         let mut repaired = String::new();
         let chunk: Chunk<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         if let Some(error) = chunk.error {
-            out.push(Event::Failed(failure(0, &format!(r#"{{"error":{error}}}"#))));
+            out.push(Event::Failed(parse_error(0, &format!(r#"{{"error":{error}}}"#))));
             return Ok(());
         }
         if !std::mem::replace(&mut self.began, true) {
@@ -117,20 +117,20 @@ impl Reader {
                 continue;
             }
             for part in candidate.content.map(|content| content.parts).unwrap_or_default() {
-                self.part(part, out)?;
+                self.handle_part(part, out)?;
             }
             let reason = candidate.finish_reason.filter(|reason| reason != "FINISH_REASON_UNSPECIFIED");
-            out.extend(reason.map(|reason| Event::Stop(stop(&reason, self.calls > 0))));
+            out.extend(reason.map(|reason| Event::Stop(parse_stop(&reason, self.calls > 0))));
         }
         if chunk.prompt_feedback.is_some_and(|feedback| feedback.block_reason.is_some()) {
-            out.push(Event::Stop(Stop::Filter));
+            out.push(Event::Stop(StopReason::Filter));
         }
         let extras = self.searches.extras(self.model.as_deref());
         out.extend(chunk.usage_metadata.and_then(|counts| counts.usage_with(extras)).map(Event::Usage));
         Ok(())
     }
 
-    fn part(&mut self, part: Part<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn handle_part(&mut self, part: Part<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if let Some(call) = part.function_call {
             let name = call.name.ok_or("contains a function call without a name")?;
             let id = call.id.filter(|id| !id.is_empty());
@@ -144,7 +144,7 @@ impl Reader {
         }
         if let Some(text) = part.text.filter(|text| !text.is_empty()) {
             let (kind, block) =
-                if part.thought { (Kind::Thinking, Block::Thinking) } else { (Kind::Text, Block::Text) };
+                if part.thought { (BlockKind::Thinking, Block::Thinking) } else { (BlockKind::Text, Block::Text) };
             if self.open != Some(kind) {
                 self.open = Some(kind);
                 out.push(Event::Open(block));
@@ -158,31 +158,31 @@ impl Reader {
     }
 }
 
-fn stop(reason: &str, has_tools: bool) -> Stop {
+fn parse_stop(reason: &str, has_tools: bool) -> StopReason {
     match reason {
-        "STOP" if has_tools => Stop::Tool,
-        "STOP" => Stop::End,
+        "STOP" if has_tools => StopReason::Tool,
+        "STOP" => StopReason::End,
         // `CONTINUATION` also means that the request's output limit was reached (google-genai, `FinishReason`).
-        "MAX_TOKENS" | "CONTINUATION" => Stop::Length,
+        "MAX_TOKENS" | "CONTINUATION" => StopReason::Length,
         "MALFORMED_FUNCTION_CALL"
         | "UNEXPECTED_TOOL_CALL"
         | "MALFORMED_RESPONSE"
         | "TOO_MANY_TOOL_CALLS"
-        | "MISSING_THOUGHT_SIGNATURE" => Stop::Malformed,
-        _ => Stop::Filter,
+        | "MISSING_THOUGHT_SIGNATURE" => StopReason::Malformed,
+        _ => StopReason::Filter,
     }
 }
 
 /// Parses a Gemini error body.
-pub(crate) fn failure(status: u16, body: &str) -> Failure {
+pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
-    struct Envelope {
+    struct ErrorEnvelope {
         #[serde(default)]
-        error: Inner,
+        error: ErrorFields,
     }
     #[derive(Default, Deserialize)]
     #[serde(default)]
-    struct Inner {
+    struct ErrorFields {
         code: Option<u16>,
         message: Option<String>,
         status: Option<String>,
@@ -191,7 +191,7 @@ pub(crate) fn failure(status: u16, body: &str) -> Failure {
     // Without `alt=sse`, a stream error is also wrapped in an array.
     let body = body.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(body);
     let parsed = crate::shape::is_small_tree(body.as_bytes()).then(|| serde_json::from_str(body).ok());
-    let Envelope { error } = parsed.flatten().unwrap_or_default();
+    let ErrorEnvelope { error } = parsed.flatten().unwrap_or_default();
     let delay = error.details.iter().find_map(|detail| detail["retryDelay"].as_str());
     let seconds = delay.and_then(|text| text.trim_end_matches('s').parse::<f64>().ok());
     Failure {

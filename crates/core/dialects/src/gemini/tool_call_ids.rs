@@ -10,14 +10,14 @@ use std::collections::{HashMap, HashSet};
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     /// The calls, keyed by tool name.
-    named: HashMap<String, CallsOfTool>,
+    named: HashMap<String, ToolCalls>,
     /// The IDs of the calls that have a result.
     answered: HashSet<String>,
 }
 
 /// The calls of one tool.
 #[derive(Debug, Default)]
-struct CallsOfTool {
+struct ToolCalls {
     ids: Vec<String>,
     /// The index before which every call has a result.
     first_open: usize,
@@ -25,7 +25,7 @@ struct CallsOfTool {
 
 impl Calls {
     /// Records a part of the conversation if it is a tool call or a tool result.
-    pub(super) fn note(&mut self, part: &Part) {
+    pub(super) fn record(&mut self, part: &Part) {
         match part {
             Part::ToolUse(call) => self.named.entry(call.name.clone()).or_default().ids.push(call.id.clone()),
             Part::ToolResult { id, .. } => _ = self.answered.insert(id.clone()),
@@ -40,7 +40,7 @@ impl Calls {
 
     /// Returns the call ID for a result that has no ID. The result belongs to the first call of that tool that has no
     /// result yet.
-    pub(super) fn open_id(&mut self, name: &str) -> String {
+    pub(super) fn pending_call_id(&mut self, name: &str) -> String {
         let Some(named) = self.named.get_mut(name) else { return nth_id(name, 0) };
         let is_answered = |id: &String| self.answered.contains(id);
         named.first_open += named.ids[named.first_open..].iter().take_while(|id| is_answered(id)).count();
@@ -65,12 +65,12 @@ mod tests {
     #[test]
     fn a_result_without_an_id_matches_the_first_call_without_a_result() {
         let mut calls = Calls::default();
-        assert_eq!((calls.next_id("f"), calls.open_id("f")), ("call_f_0".to_owned(), "call_f_0".to_owned()));
-        ["a", "b", "c"].iter().for_each(|id| calls.note(&called(id)));
-        calls.note(&Part::ToolResult { id: "b".into(), parts: Vec::new(), is_error: false });
-        assert_eq!((calls.next_id("f"), calls.open_id("f")), ("call_f_3".to_owned(), "a".to_owned()));
-        calls.note(&Part::ToolResult { id: "a".into(), parts: Vec::new(), is_error: false });
-        assert_eq!(calls.open_id("f"), "c");
-        assert_eq!(calls.open_id("g"), "call_g_0");
+        assert_eq!((calls.next_id("f"), calls.pending_call_id("f")), ("call_f_0".to_owned(), "call_f_0".to_owned()));
+        ["a", "b", "c"].iter().for_each(|id| calls.record(&called(id)));
+        calls.record(&Part::ToolResult { id: "b".into(), parts: Vec::new(), is_error: false });
+        assert_eq!((calls.next_id("f"), calls.pending_call_id("f")), ("call_f_3".to_owned(), "a".to_owned()));
+        calls.record(&Part::ToolResult { id: "a".into(), parts: Vec::new(), is_error: false });
+        assert_eq!(calls.pending_call_id("f"), "c");
+        assert_eq!(calls.pending_call_id("g"), "call_g_0");
     }
 }

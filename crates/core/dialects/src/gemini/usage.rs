@@ -1,8 +1,8 @@
 //! Parses the usage of a Gemini response from its `usageMetadata` and grounding metadata. Source: ai.google.dev,
 //! `generateContent` API reference.
 
-use crate::chat::{Extras, MediaTokens, Usage};
-use crate::json::soft;
+use crate::chat::{BillingExtras, MediaTokens, Usage};
+use crate::json::lenient;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
@@ -10,38 +10,38 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Counts {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     prompt_token_count: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     candidates_token_count: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     thoughts_token_count: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cached_content_token_count: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     tool_use_prompt_token_count: Option<u64>,
-    #[serde(default, alias = "promptTokenDetails", deserialize_with = "soft")]
-    prompt_tokens_details: Option<Vec<OfModality>>,
-    #[serde(default, deserialize_with = "soft")]
-    tool_use_prompt_tokens_details: Option<Vec<OfModality>>,
-    #[serde(default, deserialize_with = "soft")]
-    candidates_tokens_details: Option<Vec<OfModality>>,
-    #[serde(default, deserialize_with = "soft")]
-    cache_tokens_details: Option<Vec<OfModality>>,
+    #[serde(default, alias = "promptTokenDetails", deserialize_with = "lenient")]
+    prompt_tokens_details: Option<Vec<ModalityCount>>,
+    #[serde(default, deserialize_with = "lenient")]
+    tool_use_prompt_tokens_details: Option<Vec<ModalityCount>>,
+    #[serde(default, deserialize_with = "lenient")]
+    candidates_tokens_details: Option<Vec<ModalityCount>>,
+    #[serde(default, deserialize_with = "lenient")]
+    cache_tokens_details: Option<Vec<ModalityCount>>,
     /// The service tier reported by the Gemini API.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     service_tier: Option<String>,
     /// The service tier reported by Vertex AI.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     traffic_type: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct OfModality {
+struct ModalityCount {
     #[serde(default)]
     modality: String,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     token_count: Option<u64>,
 }
 
@@ -49,14 +49,14 @@ struct OfModality {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Grounding {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     web_search_queries: Option<Vec<String>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     image_search_queries: Option<Vec<String>>,
     /// The queries sent to document stores.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     retrieval_queries: Option<Vec<String>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     grounding_chunks: Option<Vec<Chunk>>,
 }
 
@@ -86,12 +86,12 @@ impl Searches {
 
     /// Returns the billable search counts for `model`. Up to Gemini 2.5, all searches in a request are billed as one
     /// (ai.google.dev, pricing).
-    pub(super) fn extras(&self, model: Option<&str>) -> Extras {
+    pub(super) fn extras(&self, model: Option<&str>) -> BillingExtras {
         let is_one = model.is_some_and(|model| ["gemini-1", "gemini-2"].iter().any(|old| model.contains(old)));
         let count = |queries: &BTreeSet<String>| {
             u32::try_from(queries.len()).unwrap_or(u32::MAX).min(if is_one { 1 } else { u32::MAX })
         };
-        let mut extras = Extras::default();
+        let mut extras = BillingExtras::default();
         // A response does not separate its Maps queries from its web queries.
         extras.hosted.maps_searches = self.has_maps.into();
         (extras.hosted.web_searches, extras.hosted.file_searches) = (count(&self.of_web), count(&self.of_files));
@@ -102,13 +102,13 @@ impl Searches {
 impl Counts {
     /// Converts only the reported counts to a [`Usage`], without search charges.
     pub(crate) fn usage(self) -> Option<Usage> {
-        self.usage_with(Extras::default())
+        self.usage_with(BillingExtras::default())
     }
 
     /// Converts the reported counts to a [`Usage`] that includes the billing details in `extras`.
-    pub(super) fn usage_with(self, mut extras: Extras) -> Option<Usage> {
+    pub(super) fn usage_with(self, mut extras: BillingExtras) -> Option<Usage> {
         let media = |modality: &str| {
-            let count = |details: &Option<Vec<OfModality>>| {
+            let count = |details: &Option<Vec<ModalityCount>>| {
                 let matching = details.iter().flatten().filter(|detail| detail.modality == modality);
                 matching.fold(0_u64, |sum, detail| sum.saturating_add(detail.token_count.unwrap_or(0)))
             };
@@ -117,10 +117,10 @@ impl Counts {
         };
         let [audio, image, video] = ["AUDIO", "IMAGE", "VIDEO"].map(media);
         if let Some(word) = self.service_tier.or(self.traffic_type) {
-            extras.served_as(&word.to_ascii_lowercase());
+            extras.set_tier(&word.to_ascii_lowercase());
         }
         let reasoning = self.thoughts_token_count.unwrap_or(0);
-        Some(extras.with(Usage {
+        Some(extras.with_tokens(Usage {
             prompt: self.prompt_token_count?.saturating_add(self.tool_use_prompt_token_count.unwrap_or(0)),
             completion: self.candidates_token_count.unwrap_or(0).saturating_add(reasoning),
             cached: self.cached_content_token_count.unwrap_or(0),

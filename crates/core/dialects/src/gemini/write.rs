@@ -1,49 +1,52 @@
 //! Writes a Gemini `generateContent` request from the intermediate representation.
 
-use crate::chat::{Changes, Choice, Format, Media, Part, Request, Role, Source, Text, Thinking, Tool, ToolUse};
+use crate::chat::{
+    Format, Media, Part, Request, RequestChanges, Role, Source, Text, Thinking, Tool, ToolChoice, ToolUse,
+};
 use crate::error::Error;
-use crate::fields::refused;
+use crate::fields::unsupported_error;
 use crate::json_writer::{self, Array, Object};
-use crate::models::Form;
+use crate::models::ThinkingStyle;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// A map from tool call IDs to tool names.
-type Called<'a> = HashMap<&'a str, &'a str>;
+type ToolNamesById<'a> = HashMap<&'a str, &'a str>;
 
 /// The placeholder signature for a tool call that another model generated and that therefore has no Gemini signature.
 ///
 /// Source: ai.google.dev, "Thought signatures", on calls from other models. The value has not been checked against that
 /// page.
-pub(crate) const NO_SIGNATURE: &str = "skip_thought_signature_validator";
+pub(crate) const PLACEHOLDER_SIGNATURE: &str = "skip_thought_signature_validator";
 
 /// Serializes a request in the Gemini format.
 ///
 /// # Errors
 /// Returns an error that names the field if the Gemini format cannot express part of the request.
-pub(crate) fn request(request: &Request, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
+pub(crate) fn write_request(request: &Request, changes: RequestChanges<'_>) -> Result<Vec<u8>, Error> {
     let called = request.called_tools();
     let system = request.system();
-    json_writer::request(request.bytes, |o| {
+    json_writer::build_request(request.bytes, |o| {
         if !system.is_empty() {
             let mut written = Ok(true);
-            o.object("systemInstruction", |o| written = parts(o, &called, &system));
+            o.object("systemInstruction", |o| written = write_parts(o, &called, &system));
             written?;
         }
-        o.each("contents", request.dialogue(), |contents, (role, said)| {
-            contents
-                .object_if(|o| parts(o.text("role", if role == Role::User { "user" } else { "model" }), &called, &said))
+        o.try_array("contents", request.dialogue(), |contents, (role, said)| {
+            contents.object_if(|o| {
+                write_parts(o.text("role", if role == Role::User { "user" } else { "model" }), &called, &said)
+            })
         })?;
-        tools(o, request);
-        o.object("generationConfig", |o| generation(o, request, changes));
+        write_tools(o, request);
+        o.object("generationConfig", |o| write_generation_config(o, request, changes));
         Ok(())
     })
 }
 
-fn generation(o: &mut Object<'_>, request: &Request, changes: Changes<'_>) {
+fn write_generation_config(o: &mut Object<'_>, request: &Request, changes: RequestChanges<'_>) {
     let s = &request.sampling;
     if let Some(cap) = changes.output_max {
-        o.whole("maxOutputTokens", cap);
+        o.integer("maxOutputTokens", cap);
     }
     for (name, value) in [
         ("temperature", s.temperature),
@@ -74,15 +77,15 @@ fn generation(o: &mut Object<'_>, request: &Request, changes: Changes<'_>) {
         o.object("thinkingConfig", |o| {
             let model = changes.profile.model;
             match reasoning.how {
-                how if model.thinking == Form::Effort => {
+                how if model.thinking == ThinkingStyle::Effort => {
                     if let Some(word) = model.effort(how) {
                         o.text("thinkingLevel", &word.to_ascii_uppercase());
                     }
                 }
                 Thinking::Free => {}
-                Thinking::Off => _ = o.whole("thinkingBudget", 0),
-                Thinking::Budget(tokens) => _ = o.whole("thinkingBudget", tokens),
-                Thinking::Effort(effort) => _ = o.whole("thinkingBudget", effort.budget()),
+                Thinking::Off => _ = o.integer("thinkingBudget", 0),
+                Thinking::Budget(tokens) => _ = o.integer("thinkingBudget", tokens),
+                Thinking::Effort(effort) => _ = o.integer("thinkingBudget", effort.budget()),
             }
             if reasoning.how != Thinking::Off {
                 o.flag("includeThoughts", reasoning.is_shown.unwrap_or(true));
@@ -91,23 +94,23 @@ fn generation(o: &mut Object<'_>, request: &Request, changes: Changes<'_>) {
     }
 }
 
-fn tools(o: &mut Object<'_>, request: &Request) {
+fn write_tools(o: &mut Object<'_>, request: &Request) {
     if request.tools.is_empty() {
         return;
     }
     o.array("tools", |tools| {
         tools.object(|o| {
             o.array("functionDeclarations", |array| {
-                request.tools.iter().for_each(|tool| array.object(|o| function(o, tool)));
+                request.tools.iter().for_each(|tool| array.object(|o| write_function(o, tool)));
             });
         });
     });
     let Some(choice) = &request.choice else { return };
     o.object("toolConfig", |o| {
         o.object("functionCallingConfig", |o| match choice {
-            Choice::Auto => _ = o.text("mode", "AUTO"),
-            Choice::None => _ = o.text("mode", "NONE"),
-            Choice::Any(names) => {
+            ToolChoice::Auto => _ = o.text("mode", "AUTO"),
+            ToolChoice::None => _ = o.text("mode", "NONE"),
+            ToolChoice::Any(names) => {
                 o.text("mode", "ANY");
                 if !names.is_empty() {
                     o.texts("allowedFunctionNames", names);
@@ -117,10 +120,10 @@ fn tools(o: &mut Object<'_>, request: &Request) {
     });
 }
 
-fn function(o: &mut Object<'_>, tool: &Tool) {
+fn write_function(o: &mut Object<'_>, tool: &Tool) {
     o.text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.raw("description", description.written());
+        o.raw("description", description.as_json());
     }
     if let Some(schema) = &tool.schema {
         o.raw("parametersJsonSchema", schema);
@@ -128,34 +131,39 @@ fn function(o: &mut Object<'_>, tool: &Tool) {
 }
 
 /// Writes the `parts` array. Returns whether any part was written.
-fn parts(o: &mut Object<'_>, called: &Called<'_>, parts: &[&Part]) -> Result<bool, Error> {
+fn write_parts(o: &mut Object<'_>, called: &ToolNamesById<'_>, parts: &[&Part]) -> Result<bool, Error> {
     let mut calls = 0;
-    o.each("parts", parts, |array, part| {
+    o.try_array("parts", parts, |array, part| {
         calls += usize::from(matches!(part, Part::ToolUse(_)));
-        self::part(array, called, part, calls == 1)
+        self::write_part(array, called, part, calls == 1)
     })
 }
 
-fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: bool) -> Result<(), Error> {
+fn write_part(
+    array: &mut Array<'_>,
+    called: &ToolNamesById<'_>,
+    part: &Part,
+    is_first_call: bool,
+) -> Result<(), Error> {
     match part {
         // Gemini rejects empty parts.
         Part::Text(text) | Part::Refusal(text) if text.is_empty() => {}
-        Part::Text(text) | Part::Refusal(text) => array.object(|o| _ = o.raw("text", text.written())),
-        Part::Media(media) => self::media(array, media),
+        Part::Text(text) | Part::Refusal(text) => array.object(|o| _ = o.raw("text", text.as_json())),
+        Part::Media(media) => self::write_media(array, media),
         Part::ToolUse(call) => {
-            let args = call.object()?;
-            array.object(|o| self::call(o, call, args, is_first_call));
+            let args = call.arguments_object()?;
+            array.object(|o| self::write_call(o, call, args, is_first_call));
         }
         Part::ToolResult { id, parts, is_error } => {
             let name = called.get(id.as_str()).ok_or_else(|| {
                 let message = format!("The tool result refers to ID '{id}', but no earlier tool call has that ID.");
                 Error::invalid("messages.tool_call_id", message)
             })?;
-            let output = output(parts)?;
+            let output = result_text(parts)?;
             array.object(|o| {
                 o.object("functionResponse", |o| {
                     o.text("id", id).text("name", name);
-                    o.object("response", |o| _ = o.raw(if *is_error { "error" } else { "output" }, output.written()));
+                    o.object("response", |o| _ = o.raw(if *is_error { "error" } else { "output" }, output.as_json()));
                 });
             });
         }
@@ -171,30 +179,30 @@ fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: 
     Ok(())
 }
 
-fn call(o: &mut Object<'_>, call: &ToolUse, args: &str, is_first: bool) {
+fn write_call(o: &mut Object<'_>, call: &ToolUse, args: &str, is_first: bool) {
     o.object("functionCall", |o| {
         o.text("id", &call.id).text("name", &call.name).raw("args", args);
     });
     match &call.signature {
         Some(signature) => _ = o.text("thoughtSignature", signature),
-        None if is_first => _ = o.text("thoughtSignature", NO_SIGNATURE),
+        None if is_first => _ = o.text("thoughtSignature", PLACEHOLDER_SIGNATURE),
         None => {}
     }
 }
 
 /// Returns a tool result as a single text, with the parts separated by newlines.
-fn output(parts: &[Part]) -> Result<Cow<'_, Text>, Error> {
+fn result_text(parts: &[Part]) -> Result<Cow<'_, Text>, Error> {
     if let [Part::Text(text)] = parts {
         return Ok(Cow::Borrowed(text));
     }
     let texts = parts.iter().map(|part| match part {
-        Part::Text(text) => Ok(text.said()),
-        _ => Err(refused("messages.content.tool_result.content")),
+        Part::Text(text) => Ok(text.decode()),
+        _ => Err(unsupported_error("messages.content.tool_result.content")),
     });
     Ok(Cow::Owned(texts.collect::<Result<Vec<_>, _>>()?.join("\n").into()))
 }
 
-fn media(array: &mut Array<'_>, media: &Media) {
+fn write_media(array: &mut Array<'_>, media: &Media) {
     array.object(|o| match &media.source {
         Source::Inline { mime, data } => {
             o.object("inlineData", |o| _ = o.text("mimeType", mime).text("data", data));

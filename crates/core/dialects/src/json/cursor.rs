@@ -1,11 +1,11 @@
 //! A zero-copy JSON scanner that finds value boundaries and skips long strings quickly. It accepts the same input as
 //! `serde_json`.
 
-use super::Ends;
+use super::ValueIndex;
 use std::borrow::Cow;
 
 /// The whitespace characters that JSON allows between tokens.
-const BLANKS: [u8; 4] = [b' ', b'\n', b'\t', b'\r'];
+const WHITESPACE: [u8; 4] = [b' ', b'\n', b'\t', b'\r'];
 
 /// A position in a JSON text.
 #[derive(Debug)]
@@ -16,16 +16,16 @@ pub(crate) struct Cursor<'a> {
 
 /// A JSON string as it appears in the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Written<'a> {
+pub(crate) enum RawString<'a> {
     /// A string without escapes. The quotes are excluded.
     Plain(&'a str),
     /// A string with escapes. The quotes are included.
     Escaped(&'a str),
 }
 
-impl<'a> Written<'a> {
+impl<'a> RawString<'a> {
     /// Returns the decoded string, or `None` if it contains an unpaired surrogate escape.
-    pub(crate) fn text(self) -> Option<Cow<'a, str>> {
+    pub(crate) fn decode(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Plain(text) => Some(Cow::Borrowed(text)),
             Self::Escaped(raw) => json_string::read(raw.strip_prefix('"')?.strip_suffix('"')?).map(Cow::Owned),
@@ -46,7 +46,7 @@ impl<'a> Cursor<'a> {
         if let Some(&byte) = rest.first().filter(|byte| **byte > b' ') {
             return Some(byte);
         }
-        let blanks = rest.iter().position(|byte| !BLANKS.contains(byte))?;
+        let blanks = rest.iter().position(|byte| !WHITESPACE.contains(byte))?;
         self.at += blanks;
         Some(rest[blanks])
     }
@@ -57,7 +57,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Traverses an object. `member` must consume the value that follows each name.
-    pub(crate) fn object(&mut self, mut member: impl FnMut(&mut Self, Written<'a>) -> Option<()>) -> Option<()> {
+    pub(crate) fn object(&mut self, mut member: impl FnMut(&mut Self, RawString<'a>) -> Option<()>) -> Option<()> {
         self.list(b'{', |cursor| {
             let name = cursor.name()?;
             member(cursor, name)
@@ -71,12 +71,12 @@ impl<'a> Cursor<'a> {
 
     fn list(&mut self, open: u8, mut each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
         self.take(open)?;
-        if self.peek()? != closing(open) {
+        if self.peek()? != closing_bracket(open) {
             loop {
                 each(self)?;
                 match self.peek()? {
                     b',' => self.at += 1,
-                    byte if byte == closing(open) => break,
+                    byte if byte == closing_bracket(open) => break,
                     _ => return None,
                 }
             }
@@ -91,7 +91,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Works like [`Self::value`], but jumps to the end of the value if `ends` has recorded it.
-    pub(crate) fn value_by(&mut self, ends: &Ends) -> Option<&'a str> {
+    pub(crate) fn value_indexed(&mut self, ends: &ValueIndex) -> Option<&'a str> {
         self.peek()?;
         let Some(length) = ends.length(self.rest()) else { return self.value() };
         self.at += length;
@@ -105,7 +105,7 @@ impl<'a> Cursor<'a> {
     pub(crate) fn value_with(&mut self, mut comma: impl FnMut(usize, usize) -> usize) -> Option<&'a str> {
         self.peek()?;
         let start = self.at;
-        let mut lists = OpenLists::default();
+        let mut lists = ContainerStack::default();
         loop {
             match self.peek()? {
                 b'"' => {
@@ -113,7 +113,7 @@ impl<'a> Cursor<'a> {
                 }
                 open @ (b'{' | b'[') => {
                     self.at += 1;
-                    if self.peek()? != closing(open) {
+                    if self.peek()? != closing_bracket(open) {
                         lists.open(open);
                         if open == b'{' {
                             self.name()?;
@@ -123,10 +123,10 @@ impl<'a> Cursor<'a> {
                     self.at += 1;
                 }
                 b'-' | b'0'..=b'9' => self.number()?,
-                _ => self.word()?,
+                _ => self.keyword()?,
             }
             loop {
-                let Some(close) = lists.closing() else { return Some(&self.text[start..self.at]) };
+                let Some(close) = lists.closing_bracket() else { return Some(&self.text[start..self.at]) };
                 match self.peek()? {
                     b',' => {
                         if close == b']' && lists.depth == 1 {
@@ -155,20 +155,20 @@ impl<'a> Cursor<'a> {
 
     /// Consumes a string and returns it undecoded.
     #[inline]
-    pub(crate) fn string(&mut self) -> Option<Written<'a>> {
+    pub(crate) fn string(&mut self) -> Option<RawString<'a>> {
         self.take(b'"')?;
         let start = self.at;
-        self.at += plain(self.rest());
+        self.at += plain_prefix_len(self.rest());
         if self.rest().first() == Some(&b'"') {
             self.at += 1;
-            return Some(Written::Plain(&self.text[start..self.at - 1]));
+            return Some(RawString::Plain(&self.text[start..self.at - 1]));
         }
-        self.at += json_string::end(self.rest())? + 1;
-        Some(Written::Escaped(&self.text[start - 1..self.at]))
+        self.at += json_string::find_end(self.rest())? + 1;
+        Some(RawString::Escaped(&self.text[start - 1..self.at]))
     }
 
     #[inline]
-    fn name(&mut self) -> Option<Written<'a>> {
+    fn name(&mut self) -> Option<RawString<'a>> {
         self.peek()?;
         let name = self.string()?;
         self.take(b':')?;
@@ -197,7 +197,7 @@ impl<'a> Cursor<'a> {
         (count > 0).then_some(())
     }
 
-    fn word(&mut self) -> Option<()> {
+    fn keyword(&mut self) -> Option<()> {
         let word = ["null", "true", "false"].into_iter().find(|word| self.rest().starts_with(word.as_bytes()))?;
         self.at += word.len();
         Some(())
@@ -221,13 +221,13 @@ impl<'a> Cursor<'a> {
 
 /// A stack of open containers, stored as one bit per level that is set for objects. Few values need more than one word.
 #[derive(Debug, Default)]
-struct OpenLists {
+struct ContainerStack {
     depth: usize,
     innermost: u64,
     outer: Vec<u64>,
 }
 
-impl OpenLists {
+impl ContainerStack {
     fn open(&mut self, open: u8) {
         if self.depth > 0 && self.depth.is_multiple_of(64) {
             self.outer.push(self.innermost);
@@ -243,28 +243,28 @@ impl OpenLists {
     }
 
     /// Returns the closing bracket of the innermost container.
-    fn closing(&self) -> Option<u8> {
+    fn closing_bracket(&self) -> Option<u8> {
         (self.depth > 0).then_some(if self.innermost & 1 == 1 { b'}' } else { b']' })
     }
 }
 
 /// Returns the closing bracket for an opening bracket. In ASCII, both pairs are two code points apart.
-fn closing(open: u8) -> u8 {
+fn closing_bracket(open: u8) -> u8 {
     open + 2
 }
 
 /// Returns the number of bytes before the first quote, backslash or control character.
-fn plain(bytes: &[u8]) -> usize {
+fn plain_prefix_len(bytes: &[u8]) -> usize {
     /// The number of words to scan inline. Most strings end within this range, where a `memchr` call would be slower.
-    const WORDS: usize = 8;
-    let words = bytes.as_chunks::<8>().0.iter().take(WORDS);
+    const INLINE_WORDS: usize = 8;
+    let words = bytes.as_chunks::<8>().0.iter().take(INLINE_WORDS);
     for (at, &word) in words.enumerate() {
-        let found = special(u64::from_le_bytes(word));
+        let found = special_mask(u64::from_le_bytes(word));
         if found > 0 {
             return at * 8 + found.trailing_zeros() as usize / 8;
         }
     }
-    let start = (bytes.len() / 8).min(WORDS) * 8;
+    let start = (bytes.len() / 8).min(INLINE_WORDS) * 8;
     let rest = &bytes[start..];
     let rest = &rest[..memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len())];
     let control = has_control(rest).then(|| rest.iter().position(|byte| *byte < b' ')).flatten();
@@ -277,25 +277,25 @@ fn plain(bytes: &[u8]) -> usize {
 /// that builds that do vectorize can use wider registers.
 fn has_control(bytes: &[u8]) -> bool {
     let (words, rest) = bytes.as_chunks::<8>();
-    let marks = words.iter().fold(0, |marks, &word| marks | less(u64::from_le_bytes(word), b' '));
-    marks & (EACH << 7) > 0 || rest.iter().any(|byte| *byte < b' ')
+    let marks = words.iter().fold(0, |marks, &word| marks | less_than_mask(u64::from_le_bytes(word), b' '));
+    marks & (LOW_BITS << 7) > 0 || rest.iter().any(|byte| *byte < b' ')
 }
 
-const EACH: u64 = u64::MAX / 0xff;
+const LOW_BITS: u64 = u64::MAX / 0xff;
 
 /// Sets the high bit of the first quote, backslash or control character in `word`. Later bytes may be marked
 /// incorrectly.
-fn special(word: u64) -> u64 {
-    let is = |byte: u8| less(word ^ (EACH * u64::from(byte)), 1);
-    (less(word, b' ') | is(b'"') | is(b'\\')) & (EACH << 7)
+fn special_mask(word: u64) -> u64 {
+    let is = |byte: u8| less_than_mask(word ^ (LOW_BITS * u64::from(byte)), 1);
+    (less_than_mask(word, b' ') | is(b'"') | is(b'\\')) & (LOW_BITS << 7)
 }
 
 /// Sets the high bit of the first byte that is less than `than`, which must be at most 128.
 ///
 /// The marks on later bytes and all other bits are unreliable. Source: S. E. Anderson, "Bit Twiddling Hacks", on
 /// finding a byte less than n.
-fn less(word: u64, than: u8) -> u64 {
-    word.wrapping_sub(EACH * u64::from(than)) & !word
+fn less_than_mask(word: u64, than: u8) -> u64 {
+    word.wrapping_sub(LOW_BITS * u64::from(than)) & !word
 }
 
 #[cfg(test)]

@@ -12,14 +12,14 @@ const DEPTH_MAX: usize = 10;
 
 /// The start address and length of each indexed value, in input order.
 #[derive(Debug, Default)]
-pub(crate) struct Ends(Vec<(usize, usize)>);
+pub(crate) struct ValueIndex(Vec<(usize, usize)>);
 
-impl Ends {
+impl ValueIndex {
     /// Builds the index for `text`, or an empty index if `text` is not JSON. The index is valid only while `text` stays
     /// at the same address.
-    pub(crate) fn of(text: &str) -> Self {
+    pub(crate) fn build(text: &str) -> Self {
         let mut ends = Self::default();
-        ends.note(&mut Cursor::new(text), DEPTH_MAX).map_or_else(Self::default, |()| ends)
+        ends.index_value(&mut Cursor::new(text), DEPTH_MAX).map_or_else(Self::default, |()| ends)
     }
 
     /// Returns the length of the value at the start of `rest`, if that value is indexed.
@@ -28,15 +28,15 @@ impl Ends {
         Some(self.0[place].1)
     }
 
-    fn note(&mut self, cursor: &mut Cursor<'_>, depth: usize) -> Option<()> {
+    fn index_value(&mut self, cursor: &mut Cursor<'_>, depth: usize) -> Option<()> {
         let first = cursor.peek()?;
         let start = cursor.rest().as_ptr().addr();
         let place = self.0.len();
         self.0.push((start, 0));
         match first {
             b'"' => cursor.string().map(drop)?,
-            b'{' if depth > 0 => cursor.object(|cursor, _| self.note(cursor, depth - 1))?,
-            b'[' if depth > 0 => cursor.array(|cursor| self.note(cursor, depth - 1))?,
+            b'{' if depth > 0 => cursor.object(|cursor, _| self.index_value(cursor, depth - 1))?,
+            b'[' if depth > 0 => cursor.array(|cursor| self.index_value(cursor, depth - 1))?,
             _ => cursor.value().map(drop)?,
         }
         match cursor.rest().as_ptr().addr() - start {
@@ -67,12 +67,12 @@ mod tests {
 
         #[test]
         fn values_end_at_the_same_offsets_with_and_without_the_index(text in lists()) {
-            let ends = Ends::of(&text);
+            let ends = ValueIndex::build(&text);
             let mut open = vec![text.as_str()];
             prop_assert_eq!(ends.length(text.as_bytes()), Some(text.len()).filter(|length| *length >= BYTES_MIN));
             while let Some(raw) = open.pop() {
                 let found = elements(raw, &ends);
-                prop_assert_eq!(&found, &elements(raw, &Ends::default()));
+                prop_assert_eq!(&found, &elements(raw, &ValueIndex::default()));
                 open.extend(found.into_iter().flatten());
             }
         }

@@ -1,37 +1,37 @@
 //! A single-pass parser for Chat Completions stream events. A response has thousands of events, and most contain only a
 //! few characters of text in a lot of JSON.
 
-use super::summary::{InChoice, Said, Top};
-use crate::chat::AnswerSummary;
+use super::summary::{ChoiceField, EventFields, ResponseField};
+use crate::chat::ResponseSummary;
 use crate::json::{self, Cursor, DEPTH_MAX, Field};
-use crate::tokens::Piece;
+use crate::tokens::TokenSource;
 
 /// Parses an event with the usual structure. For any other event, returns `None` and records nothing, so that the
 /// caller can parse it field by field instead.
-pub(super) fn read<'a>(text: &'a str, seen: &mut AnswerSummary) -> Option<Said<'a>> {
-    let mark = seen.written.mark(text.len())?;
+pub(super) fn read<'a>(text: &'a str, seen: &mut ResponseSummary) -> Option<EventFields<'a>> {
+    let mark = seen.written.checkpoint(text.len())?;
     let was_finished = seen.finished;
     let mut cursor = Cursor::new(text);
-    let said = event(&mut cursor, seen).and_then(|said| cursor.end().map(|()| said));
+    let said = parse_event(&mut cursor, seen).and_then(|said| cursor.end().map(|()| said));
     if said.is_none() {
-        seen.written.go_back(&mark);
+        seen.written.roll_back(&mark);
         seen.finished = was_finished;
     }
     said
 }
 
-fn event<'a>(cursor: &mut Cursor<'a>, seen: &mut AnswerSummary) -> Option<Said<'a>> {
-    let mut said = Said::default();
+fn parse_event<'a>(cursor: &mut Cursor<'a>, seen: &mut ResponseSummary) -> Option<EventFields<'a>> {
+    let mut said = EventFields::default();
     cursor.object(|cursor, name| {
-        match Top::named(&name.text()?) {
-            Some(Top::Choices) => {
+        match ResponseField::from_name(&name.decode()?) {
+            Some(ResponseField::Choices) => {
                 said.has_no_choice = true;
                 cursor.array(|cursor| {
                     said.has_no_choice = false;
-                    choice(cursor, seen)
+                    parse_choice(cursor, seen)
                 })?;
             }
-            Some(field) => said.note(field, cursor.value()?),
+            Some(field) => said.record(field, cursor.value()?),
             None => {
                 cursor.value()?;
             }
@@ -41,16 +41,16 @@ fn event<'a>(cursor: &mut Cursor<'a>, seen: &mut AnswerSummary) -> Option<Said<'
     Some(said)
 }
 
-fn choice(cursor: &mut Cursor<'_>, seen: &mut AnswerSummary) -> Option<()> {
-    let AnswerSummary { finished, written, .. } = seen;
+fn parse_choice(cursor: &mut Cursor<'_>, seen: &mut ResponseSummary) -> Option<()> {
+    let ResponseSummary { finished, written, .. } = seen;
     cursor.object(|cursor, name| {
-        match InChoice::named(&name.text()?) {
-            Some(InChoice::Written) => json::pieces(cursor, DEPTH_MAX, &mut |piece| {
-                if piece != Piece::Message {
-                    written.gather(piece);
+        match ChoiceField::from_name(&name.decode()?) {
+            Some(ChoiceField::Written) => json::visit_value(cursor, DEPTH_MAX, &mut |piece| {
+                if piece != TokenSource::Message {
+                    written.add_buffered(piece);
                 }
             })?,
-            Some(InChoice::FinishReason) => *finished |= cursor.value()? != "null",
+            Some(ChoiceField::FinishReason) => *finished |= cursor.value()? != "null",
             None => {
                 cursor.value()?;
             }
@@ -61,14 +61,14 @@ fn choice(cursor: &mut Cursor<'_>, seen: &mut AnswerSummary) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::summary::in_parts;
+    use super::super::summary::parse_by_field;
     use super::*;
     use crate::tokens::{Meter, Tokenizer};
 
-    type Way = for<'a> fn(&'a str, &mut AnswerSummary) -> Option<Said<'a>>;
+    type Way = for<'a> fn(&'a str, &mut ResponseSummary) -> Option<EventFields<'a>>;
 
     fn by(way: Way, text: &str) -> Option<(String, bool, u64)> {
-        let mut seen = AnswerSummary::new(Meter::new(Tokenizer::O200kBase));
+        let mut seen = ResponseSummary::new(Meter::new(Tokenizer::O200kBase));
         let said = format!("{:?}", way(text, &mut seen)?);
         Some((said, seen.finished, seen.written.tokens()))
     }
@@ -83,7 +83,7 @@ mod tests {
             r#"{"choices":[{"text":"as it was once"}],"usage":null,"usage":{"prompt_tokens":1}}"#,
             "{}",
         ] {
-            let expected = by(in_parts, text);
+            let expected = by(parse_by_field, text);
             assert!(expected.is_some());
             assert_eq!(by(read, text), expected, "{text}");
         }
@@ -99,8 +99,8 @@ mod tests {
         let cut = r#"{"choices":[{"delta":{"content":"hello"},"finish_reason":"stop"}"#;
         let long = format!(r#"{{"choices":[{{"delta":{{"content":"{}"}}}}]}}"#, "word ".repeat(9_000));
         for text in [&deep, cut, r#"{"choices":null}"#, r#"{"choices":[{"delta":{"content":"hello"}},7]}"#, &long] {
-            let mut seen = AnswerSummary::new(Meter::new(Tokenizer::O200kBase));
-            seen.written.gather(Piece::Text("two words"));
+            let mut seen = ResponseSummary::new(Meter::new(Tokenizer::O200kBase));
+            seen.written.add_buffered(TokenSource::Text("two words"));
             assert!(read(text, &mut seen).is_none());
             assert_eq!((seen.finished, seen.written.tokens()), (false, 2));
         }

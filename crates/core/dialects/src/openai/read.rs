@@ -1,13 +1,14 @@
 //! Parses an OpenAI Chat Completions request into the intermediate representation for translation.
 
 use crate::chat::{
-    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
+    Effort, Format, Media, MediaKind, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolChoice,
+    ToolUse,
 };
 use crate::error::Error;
-use crate::fields::{At, Fields};
+use crate::fields::{Fields, JsonNode};
 
 /// The fields that concern only OpenAI's own service and do not affect the model's output.
-const OF_THE_SERVICE: [&str; 9] = [
+const SERVICE_FIELDS: [&str; 9] = [
     "metadata",
     "prompt_cache_key",
     "prompt_cache_options",
@@ -23,20 +24,20 @@ const OF_THE_SERVICE: [&str; 9] = [
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
-pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = At::request(body).fields()?;
+pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
+    let mut top = JsonNode::root(body).fields()?;
     top.ignore(&["model", "max_tokens", "max_completion_tokens"]);
-    top.ignore(&OF_THE_SERVICE);
-    let mut request = Request { sampling: sampling(&mut top)?, ..Request::default() };
+    top.ignore(&SERVICE_FIELDS);
+    let mut request = Request { sampling: parse_sampling(&mut top)?, ..Request::default() };
     for message in top.array("messages")? {
-        self::message(&mut request, &message)?;
+        self::parse_message(&mut request, &message)?;
     }
-    request.tools = top.array("tools")?.iter().map(tool).collect::<Result<_, _>>()?;
-    request.choice = choice(&mut top)?;
+    request.tools = top.array("tools")?.iter().map(parse_tool).collect::<Result<_, _>>()?;
+    request.choice = parse_tool_choice(&mut top)?;
     request.parallel = top.flag("parallel_tool_calls")?;
     request.stop = top.texts("stop")?;
-    request.format = top.object("response_format")?.map_or(Ok(Format::Text), format)?;
-    request.reasoning = top.text("reasoning_effort")?.map(|word| reasoning(&top, &word)).transpose()?;
+    request.format = top.object("response_format")?.map_or(Ok(Format::Text), parse_format)?;
+    request.reasoning = top.text("reasoning_effort")?.map(|word| parse_reasoning(&top, &word)).transpose()?;
     request.user = top.text("user")?;
     // Reject fields whose effect the client depends on, and fields that exist for safety.
     for (name, usual) in [
@@ -48,55 +49,55 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
         ("functions", "[]"),
         ("moderation", "{}"),
     ] {
-        top.refuse_unless(name, usual)?;
+        top.reject_unless(name, usual)?;
     }
     request.verbosity = top.text("verbosity")?;
-    request.left_out.extend(top.rest_left_out());
+    request.left_out.extend(top.into_omitted());
     Ok(request)
 }
 
-fn sampling(top: &mut Fields<'_>) -> Result<Sampling, Error> {
+fn parse_sampling(top: &mut Fields<'_>) -> Result<Sampling, Error> {
     Ok(Sampling {
         temperature: top.number("temperature")?,
         top_p: top.number("top_p")?,
         top_k: None,
-        seed: top.whole("seed")?,
+        seed: top.integer("seed")?,
         presence_penalty: top.number("presence_penalty")?,
         frequency_penalty: top.number("frequency_penalty")?,
     })
 }
 
-fn reasoning(top: &Fields<'_>, word: &str) -> Result<Reasoning, Error> {
+fn parse_reasoning(top: &Fields<'_>, word: &str) -> Result<Reasoning, Error> {
     let how = match word {
         "none" => Thinking::Off,
-        word => Thinking::Effort(Effort::of(word).ok_or_else(|| top.refused("reasoning_effort"))?),
+        word => Thinking::Effort(Effort::parse(word).ok_or_else(|| top.unsupported_error("reasoning_effort"))?),
     };
     Ok(Reasoning { how, is_shown: None })
 }
 
-fn message(request: &mut Request, message: &At<'_>) -> Result<(), Error> {
+fn parse_message(request: &mut Request, message: &JsonNode<'_>) -> Result<(), Error> {
     let mut fields = message.fields()?;
     // `name` only distinguishes participants with the same role.
     fields.ignore(&["name", "annotations"]);
-    let role = fields.need_text("role")?;
+    let role = fields.require_text("role")?;
     match role.as_str() {
         "system" | "developer" => {
-            content(&mut fields)?.into_iter().for_each(|part| request.say(Role::System, part));
+            parse_content(&mut fields)?.into_iter().for_each(|part| request.push_part(Role::System, part));
         }
-        "user" => content(&mut fields)?.into_iter().for_each(|part| request.say(Role::User, part)),
+        "user" => parse_content(&mut fields)?.into_iter().for_each(|part| request.push_part(Role::User, part)),
         "tool" => {
-            let id = fields.need_text("tool_call_id")?;
-            let parts = content(&mut fields)?;
-            request.say(Role::User, Part::ToolResult { id, parts, is_error: false });
+            let id = fields.require_text("tool_call_id")?;
+            let parts = parse_content(&mut fields)?;
+            request.push_part(Role::User, Part::ToolResult { id, parts, is_error: false });
         }
-        "assistant" => assistant(request, &mut fields)?,
+        "assistant" => parse_assistant(request, &mut fields)?,
         _ => return Err(fields.unsupported_role("'system', 'developer', 'user', 'assistant' and 'tool'")),
     }
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(())
 }
 
-fn assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
+fn parse_assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
     // The gateway adds these fields to response messages, and a client may send them back.
     let signature = fields.text("reasoning_signature")?;
     let reasoning_content = fields.text("reasoning_content")?;
@@ -104,45 +105,45 @@ fn assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error
     let text = reasoning_content.or(reasoning);
     // Audio output and legacy function calls have no equivalent in other formats.
     for name in ["audio", "function_call"] {
-        fields.refuse_unless(name, "{}")?;
+        fields.reject_unless(name, "{}")?;
     }
     if text.is_some() || signature.is_some() {
-        request.say(Role::Assistant, Part::Thinking { text: text.unwrap_or_default(), signature });
+        request.push_part(Role::Assistant, Part::Thinking { text: text.unwrap_or_default(), signature });
     }
-    content(fields)?.into_iter().for_each(|part| request.say(Role::Assistant, part));
-    if let Some(refusal) = fields.carried("refusal")? {
-        request.say(Role::Assistant, Part::Refusal(refusal));
+    parse_content(fields)?.into_iter().for_each(|part| request.push_part(Role::Assistant, part));
+    if let Some(refusal) = fields.raw_text("refusal")? {
+        request.push_part(Role::Assistant, Part::Refusal(refusal));
     }
     for call in fields.array("tool_calls")? {
         let mut call = call.fields()?;
         call.ignore(&["index"]);
         if call.text("type")?.is_some_and(|kind| kind != "function") {
-            return Err(call.refused("type"));
+            return Err(call.unsupported_error("type"));
         }
         let extra = call.object("extra_content")?;
-        let signature = extra.map_or(Ok(None), signature_of)?;
-        let mut function = call.object("function")?.ok_or_else(|| call.missing("function"))?;
+        let signature = extra.map_or(Ok(None), parse_signature)?;
+        let mut function = call.object("function")?.ok_or_else(|| call.missing_error("function"))?;
         let input = function.text("arguments")?.unwrap_or_default();
-        let name = function.need_text("name")?;
-        function.leave_rest();
-        let id = call.need_text("id")?;
-        call.leave_rest();
-        request.say(Role::Assistant, Part::ToolUse(ToolUse { id, name, input, signature }));
+        let name = function.require_text("name")?;
+        function.omit_rest();
+        let id = call.require_text("id")?;
+        call.omit_rest();
+        request.push_part(Role::Assistant, Part::ToolUse(ToolUse { id, name, input, signature }));
     }
     Ok(())
 }
 
 /// Reads a tool call's signature from the location that Google's OpenAI-compatible endpoint uses.
-pub(crate) fn signature_of(mut extra: Fields<'_>) -> Result<Option<String>, Error> {
+pub(crate) fn parse_signature(mut extra: Fields<'_>) -> Result<Option<String>, Error> {
     let signature = match extra.object("google")? {
         Some(mut google) => google.text("thought_signature")?,
         None => None,
     };
-    extra.leave_rest();
+    extra.omit_rest();
     Ok(signature)
 }
 
-fn content(fields: &mut Fields<'_>) -> Result<Vec<Part>, Error> {
+fn parse_content(fields: &mut Fields<'_>) -> Result<Vec<Part>, Error> {
     match fields.value("content") {
         None => Ok(Vec::new()),
         Some(value) if value.raw.starts_with('[') => {
@@ -150,7 +151,7 @@ fn content(fields: &mut Fields<'_>) -> Result<Vec<Part>, Error> {
             for element in value.elements()? {
                 let mut fields = element.fields()?;
                 let mark = fields.take("cache_control").map(|raw| Part::Mark(raw.to_owned()));
-                parts.push(part(fields)?);
+                parts.push(parse_part(fields)?);
                 parts.extend(mark);
             }
             Ok(parts)
@@ -159,115 +160,115 @@ fn content(fields: &mut Fields<'_>) -> Result<Vec<Part>, Error> {
     }
 }
 
-fn part(mut fields: Fields<'_>) -> Result<Part, Error> {
+fn parse_part(mut fields: Fields<'_>) -> Result<Part, Error> {
     fields.ignore(&["prompt_cache_breakpoint"]);
-    let kind = fields.need_text("type")?;
+    let kind = fields.require_text("type")?;
     let part = match kind.as_str() {
-        "text" => Part::Text(fields.need_carried("text")?),
-        "refusal" => Part::Refusal(fields.need_carried("refusal")?),
+        "text" => Part::Text(fields.require_raw_text("text")?),
+        "refusal" => Part::Refusal(fields.require_raw_text("refusal")?),
         "image_url" => {
-            let mut image = fields.object("image_url")?.ok_or_else(|| fields.missing("image_url"))?;
+            let mut image = fields.object("image_url")?.ok_or_else(|| fields.missing_error("image_url"))?;
             // The image detail setting is specific to OpenAI.
             image.ignore(&["detail"]);
-            let source = Source::of_url(image.need_text("url")?);
-            image.leave_rest();
-            Part::Media(Media { kind: Kind::Image, source, name: None })
+            let source = Source::from_url(image.require_text("url")?);
+            image.omit_rest();
+            Part::Media(Media { kind: MediaKind::Image, source, name: None })
         }
         "input_audio" => {
-            let mut audio = fields.object("input_audio")?.ok_or_else(|| fields.missing("input_audio"))?;
-            let mime = format!("audio/{}", audio.need_text("format")?);
-            let source = Source::Inline { mime, data: audio.need_text("data")? };
-            audio.leave_rest();
-            Part::Media(Media { kind: Kind::Audio, source, name: None })
+            let mut audio = fields.object("input_audio")?.ok_or_else(|| fields.missing_error("input_audio"))?;
+            let mime = format!("audio/{}", audio.require_text("format")?);
+            let source = Source::Inline { mime, data: audio.require_text("data")? };
+            audio.omit_rest();
+            Part::Media(Media { kind: MediaKind::Audio, source, name: None })
         }
         "file" => {
-            let mut file = fields.object("file")?.ok_or_else(|| fields.missing("file"))?;
+            let mut file = fields.object("file")?.ok_or_else(|| fields.missing_error("file"))?;
             let name = file.text("filename")?;
             let source = match file.text("file_data")? {
-                Some(data) if data.starts_with("data:") => Source::of_url(data),
+                Some(data) if data.starts_with("data:") => Source::from_url(data),
                 Some(data) => Source::Inline { mime: "application/pdf".to_owned(), data },
-                None => return Err(file.refused("file_id")),
+                None => return Err(file.unsupported_error("file_id")),
             };
-            file.leave_rest();
-            Part::Media(Media { kind: Kind::Document, source, name })
+            file.omit_rest();
+            Part::Media(Media { kind: MediaKind::Document, source, name })
         }
-        _ => return Err(fields.refused("type")),
+        _ => return Err(fields.unsupported_error("type")),
     };
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(part)
 }
 
-fn tool(tool: &At<'_>) -> Result<Tool, Error> {
+fn parse_tool(tool: &JsonNode<'_>) -> Result<Tool, Error> {
     let mut fields = tool.fields()?;
-    if fields.need_text("type")? != "function" {
-        return Err(fields.refused("type"));
+    if fields.require_text("type")? != "function" {
+        return Err(fields.unsupported_error("type"));
     }
-    let mut function = fields.object("function")?.ok_or_else(|| fields.missing("function"))?;
-    let tool = function_tool(&mut function)?;
-    function.leave_rest();
-    fields.leave_rest();
+    let mut function = fields.object("function")?.ok_or_else(|| fields.missing_error("function"))?;
+    let tool = parse_function_tool(&mut function)?;
+    function.omit_rest();
+    fields.omit_rest();
     Ok(tool)
 }
 
 /// Parses the function definition fields that Chat Completions and Responses share.
-pub(crate) fn function_tool(function: &mut Fields<'_>) -> Result<Tool, Error> {
+pub(crate) fn parse_function_tool(function: &mut Fields<'_>) -> Result<Tool, Error> {
     Ok(Tool {
-        name: function.need_text("name")?,
-        description: function.carried("description")?,
+        name: function.require_text("name")?,
+        description: function.raw_text("description")?,
         schema: function.take("parameters").map(str::to_owned),
         strict: function.flag("strict")?,
     })
 }
 
-fn choice(top: &mut Fields<'_>) -> Result<Option<Choice>, Error> {
+fn parse_tool_choice(top: &mut Fields<'_>) -> Result<Option<ToolChoice>, Error> {
     let Some(value) = top.value("tool_choice") else { return Ok(None) };
     if let Some(word) = value.text() {
-        return Ok(Some(word_choice(&word).ok_or_else(|| crate::fields::refused(value.path()))?));
+        return Ok(Some(parse_choice_keyword(&word).ok_or_else(|| crate::fields::unsupported_error(value.path()))?));
     }
     let mut fields = value.fields()?;
-    let chosen = match fields.need_text("type")?.as_str() {
+    let chosen = match fields.require_text("type")?.as_str() {
         "function" => {
-            let mut function = fields.object("function")?.ok_or_else(|| fields.missing("function"))?;
-            let name = function.need_text("name")?;
-            function.leave_rest();
-            Choice::Any(vec![name])
+            let mut function = fields.object("function")?.ok_or_else(|| fields.missing_error("function"))?;
+            let name = function.require_text("name")?;
+            function.omit_rest();
+            ToolChoice::Any(vec![name])
         }
-        _ => return Err(fields.refused("type")),
+        _ => return Err(fields.unsupported_error("type")),
     };
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(Some(chosen))
 }
 
 /// Parses the `tool_choice` strings that Chat Completions and Responses share.
-pub(crate) fn word_choice(word: &str) -> Option<Choice> {
+pub(crate) fn parse_choice_keyword(word: &str) -> Option<ToolChoice> {
     Some(match word {
         // Copilot CLI sends Gemini's `VALIDATED` mode, which lets the model decide whether to call a tool.
-        "auto" | "validated" => Choice::Auto,
-        "none" => Choice::None,
-        "required" => Choice::Any(Vec::new()),
+        "auto" | "validated" => ToolChoice::Auto,
+        "none" => ToolChoice::None,
+        "required" => ToolChoice::Any(Vec::new()),
         _ => return None,
     })
 }
 
-fn format(mut fields: Fields<'_>) -> Result<Format, Error> {
-    let format = match fields.need_text("type")?.as_str() {
+fn parse_format(mut fields: Fields<'_>) -> Result<Format, Error> {
+    let format = match fields.require_text("type")?.as_str() {
         "text" => Format::Text,
         "json_object" => Format::Json,
         "json_schema" => {
-            let mut schema = fields.object("json_schema")?.ok_or_else(|| fields.missing("json_schema"))?;
-            let format = schema_format(&mut schema)?;
-            schema.leave_rest();
+            let mut schema = fields.object("json_schema")?.ok_or_else(|| fields.missing_error("json_schema"))?;
+            let format = parse_schema_format(&mut schema)?;
+            schema.omit_rest();
             format
         }
-        _ => return Err(fields.refused("type")),
+        _ => return Err(fields.unsupported_error("type")),
     };
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(format)
 }
 
 /// Parses the JSON Schema format fields that Chat Completions and Responses share.
-pub(crate) fn schema_format(fields: &mut Fields<'_>) -> Result<Format, Error> {
+pub(crate) fn parse_schema_format(fields: &mut Fields<'_>) -> Result<Format, Error> {
     fields.ignore(&["description"]);
-    let schema = fields.take("schema").ok_or_else(|| fields.missing("schema"))?.to_owned();
+    let schema = fields.take("schema").ok_or_else(|| fields.missing_error("schema"))?.to_owned();
     Ok(Format::Schema { name: fields.text("name")?, schema, strict: fields.flag("strict")? })
 }

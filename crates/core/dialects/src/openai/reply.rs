@@ -1,25 +1,25 @@
 //! Writes streaming and non-streaming OpenAI Chat Completions responses from format-independent events.
 
-use crate::chat::{Answer, Block, BlockContent, Event, Stop, Usage};
+use crate::chat::{Block, BlockContent, Event, ModelResponse, StopReason, Usage};
 use crate::json_writer::{Object, object, object_text};
-use crate::{Meta, sse};
+use crate::{ResponseMeta, sse};
 
 /// The state of a Chat Completions stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    meta: Meta,
+    meta: ResponseMeta,
     began: bool,
     calls: u64,
     in_tool: bool,
     has_arguments: bool,
     is_thinking: bool,
     has_refused: bool,
-    stop: Option<Stop>,
+    stop: Option<StopReason>,
     usage: Option<Usage>,
 }
 
 impl Writer {
-    pub(crate) fn new(meta: Meta) -> Self {
+    pub(crate) fn new(meta: ResponseMeta) -> Self {
         Self {
             meta,
             began: false,
@@ -34,32 +34,34 @@ impl Writer {
     }
 
     /// Writes `event` to `out` as Chat Completions chunks.
-    pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
+    pub(crate) fn write_event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
-            Event::Start { .. } => self.begin(out),
-            Event::Open(block) => self.open(block, out),
-            Event::Delta(text) if self.in_tool => self.arguments(&text, out),
+            Event::Start { .. } => self.start(out),
+            Event::Open(block) => self.start_block(block, out),
+            Event::Delta(text) if self.in_tool => self.write_arguments(&text, out),
             Event::Delta(text) => {
                 let name = match (self.is_thinking, self.has_refused) {
                     (true, _) => "reasoning_content",
                     (_, true) => "refusal",
                     _ => "content",
                 };
-                self.chunk(out, |o| _ = o.text(name, &text));
+                self.write_chunk(out, |o| _ = o.text(name, &text));
             }
             Event::Signature(text) if self.in_tool => {
                 let index = self.calls.saturating_sub(1);
-                self.chunk(out, |o| {
+                self.write_chunk(out, |o| {
                     o.array("tool_calls", |array| {
                         array.object(|o| {
                             // LangChain expects a `function` object in every tool call chunk.
-                            o.whole("index", index).object("function", |o| _ = o.text("arguments", ""));
-                            extra(o, &text);
+                            o.integer("index", index).object("function", |o| _ = o.text("arguments", ""));
+                            write_signature(o, &text);
                         });
                     });
                 });
             }
-            Event::Signature(text) if self.is_thinking => self.chunk(out, |o| _ = o.text("reasoning_signature", &text)),
+            Event::Signature(text) if self.is_thinking => {
+                self.write_chunk(out, |o| _ = o.text("reasoning_signature", &text))
+            }
             Event::Stop(stop) => self.stop = Some(stop),
             Event::Usage(usage) => self.usage = Some(usage),
             Event::Signature(_) | Event::ProviderTool(_) | Event::Done | Event::Failed(_) => {}
@@ -68,13 +70,13 @@ impl Writer {
 
     /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
-        self.begin(out);
+        self.start(out);
         self.end_block(out);
         let reason = finish_reason(self.stop.as_ref(), self.calls > 0);
-        self.choice(out, Some(reason), |_| {});
+        self.write_choice(out, Some(reason), |_| {});
         if let Some(usage) = self.usage.as_ref().filter(|_| self.meta.wants_usage) {
             let text = object_text(|o| {
-                self.opening(o);
+                self.write_metadata(o);
                 o.array("choices", |_| {}).object("usage", |o| write_usage(o, usage));
             });
             sse::write(out, None, &text);
@@ -82,13 +84,13 @@ impl Writer {
         sse::write(out, None, "[DONE]");
     }
 
-    fn arguments(&mut self, text: &str, out: &mut Vec<u8>) {
+    fn write_arguments(&mut self, text: &str, out: &mut Vec<u8>) {
         let index = self.calls.saturating_sub(1);
         self.has_arguments = true;
-        self.chunk(out, |o| {
+        self.write_chunk(out, |o| {
             o.array("tool_calls", |array| {
                 array.object(|o| {
-                    o.whole("index", index).object("function", |o| _ = o.text("arguments", text));
+                    o.integer("index", index).object("function", |o| _ = o.text("arguments", text));
                 });
             });
         });
@@ -97,18 +99,18 @@ impl Writer {
     /// Ends the open block. A tool call without arguments gets `{}`, because arguments must be valid JSON.
     fn end_block(&mut self, out: &mut Vec<u8>) {
         if std::mem::replace(&mut self.in_tool, false) && !self.has_arguments {
-            self.arguments("{}", out);
+            self.write_arguments("{}", out);
         }
     }
 
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn start(&mut self, out: &mut Vec<u8>) {
         if !std::mem::replace(&mut self.began, true) {
-            self.chunk(out, |o| _ = o.text("role", "assistant").text("content", ""));
+            self.write_chunk(out, |o| _ = o.text("role", "assistant").text("content", ""));
         }
     }
 
-    fn open(&mut self, block: Block, out: &mut Vec<u8>) {
-        self.begin(out);
+    fn start_block(&mut self, block: Block, out: &mut Vec<u8>) {
+        self.start(out);
         self.end_block(out);
         self.has_arguments = false;
         self.is_thinking = matches!(block, Block::Thinking);
@@ -117,10 +119,10 @@ impl Writer {
         if let Block::Tool { id, name } = block {
             let index = self.calls;
             self.calls += 1;
-            self.chunk(out, |o| {
+            self.write_chunk(out, |o| {
                 o.array("tool_calls", |array| {
                     array.object(|o| {
-                        o.whole("index", index).text("id", &id).text("type", "function").object("function", |o| {
+                        o.integer("index", index).text("id", &id).text("type", "function").object("function", |o| {
                             o.text("name", &name).text("arguments", "");
                         });
                     });
@@ -129,16 +131,16 @@ impl Writer {
         }
     }
 
-    fn chunk(&self, out: &mut Vec<u8>, delta: impl FnOnce(&mut Object<'_>)) {
-        self.choice(out, None, delta);
+    fn write_chunk(&self, out: &mut Vec<u8>, delta: impl FnOnce(&mut Object<'_>)) {
+        self.write_choice(out, None, delta);
     }
 
-    fn choice(&self, out: &mut Vec<u8>, reason: Option<&str>, delta: impl FnOnce(&mut Object<'_>)) {
+    fn write_choice(&self, out: &mut Vec<u8>, reason: Option<&str>, delta: impl FnOnce(&mut Object<'_>)) {
         let text = object_text(|o| {
-            self.opening(o);
+            self.write_metadata(o);
             o.array("choices", |choices| {
                 choices.object(|o| {
-                    o.whole("index", 0).object("delta", delta).null("logprobs");
+                    o.integer("index", 0).object("delta", delta).null("logprobs");
                     match reason {
                         Some(reason) => o.text("finish_reason", reason),
                         None => o.null("finish_reason"),
@@ -149,28 +151,28 @@ impl Writer {
         sse::write(out, None, &text);
     }
 
-    fn opening(&self, o: &mut Object<'_>) {
+    fn write_metadata(&self, o: &mut Object<'_>) {
         o.text("id", &format!("chatcmpl-{}", self.meta.id)).text("object", "chat.completion.chunk");
-        o.whole("created", self.meta.created_s).text("model", &self.meta.model);
+        o.integer("created", self.meta.created_s).text("model", &self.meta.model);
     }
 }
 
 /// Writes a tool call's signature to the location that Google's OpenAI-compatible endpoint uses.
-pub(crate) fn extra(o: &mut Object<'_>, signature: &str) {
+pub(crate) fn write_signature(o: &mut Object<'_>, signature: &str) {
     o.object("extra_content", |o| {
         o.object("google", |o| _ = o.text("thought_signature", signature));
     });
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
+pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
     let mut out = Vec::new();
     object(&mut out, |o| {
         o.text("id", &format!("chatcmpl-{}", meta.id)).text("object", "chat.completion");
-        o.whole("created", meta.created_s).text("model", &meta.model);
+        o.integer("created", meta.created_s).text("model", &meta.model);
         o.array("choices", |choices| {
             choices.object(|o| {
-                o.whole("index", 0).object("message", |o| message(o, answer)).null("logprobs");
+                o.integer("index", 0).object("message", |o| write_message(o, answer)).null("logprobs");
                 o.text("finish_reason", finish_reason(answer.stop.as_ref(), answer.has_tools()));
             });
         });
@@ -181,7 +183,7 @@ pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
     out
 }
 
-fn message(o: &mut Object<'_>, answer: &Answer) {
+fn write_message(o: &mut Object<'_>, answer: &ModelResponse) {
     let text = answer.texts(|block| *block == Block::Text);
     let refusal = answer.texts(|block| *block == Block::Refusal);
     let reasoning = answer.texts(|block| *block == Block::Thinking);
@@ -207,40 +209,40 @@ fn message(o: &mut Object<'_>, answer: &Answer) {
         o.array("tool_calls", |calls| {
             for said in &answer.blocks {
                 if let Block::Tool { id, name } = &said.block {
-                    calls.object(|o| call(o, id, name, said));
+                    calls.object(|o| write_call(o, id, name, said));
                 }
             }
         });
     }
 }
 
-fn call(o: &mut Object<'_>, id: &str, name: &str, said: &BlockContent) {
+fn write_call(o: &mut Object<'_>, id: &str, name: &str, said: &BlockContent) {
     o.text("id", id).text("type", "function").object("function", |o| {
         o.text("name", name).text("arguments", said.arguments());
     });
     if let Some(signature) = &said.signature {
-        extra(o, signature);
+        write_signature(o, signature);
     }
 }
 
-fn finish_reason(stop: Option<&Stop>, has_tools: bool) -> &'static str {
+fn finish_reason(stop: Option<&StopReason>, has_tools: bool) -> &'static str {
     match stop {
-        Some(Stop::Length | Stop::Context) => "length",
-        Some(Stop::Tool) => "tool_calls",
-        Some(Stop::Filter | Stop::Refusal) => "content_filter",
+        Some(StopReason::Length | StopReason::Context) => "length",
+        Some(StopReason::Tool) => "tool_calls",
+        Some(StopReason::Filter | StopReason::Refusal) => "content_filter",
         None if has_tools => "tool_calls",
         _ => "stop",
     }
 }
 
 fn write_usage(o: &mut Object<'_>, usage: &Usage) {
-    o.whole("prompt_tokens", usage.prompt).whole("completion_tokens", usage.completion);
-    o.whole("total_tokens", usage.total());
+    o.integer("prompt_tokens", usage.prompt).integer("completion_tokens", usage.completion);
+    o.integer("total_tokens", usage.total());
     o.object("prompt_tokens_details", |o| {
-        o.whole("cached_tokens", usage.cached);
+        o.integer("cached_tokens", usage.cached);
         if usage.cache_written > 0 {
-            o.whole("cache_write_tokens", usage.cache_written);
+            o.integer("cache_write_tokens", usage.cache_written);
         }
     });
-    o.object("completion_tokens_details", |o| _ = o.whole("reasoning_tokens", usage.reasoning));
+    o.object("completion_tokens_details", |o| _ = o.integer("reasoning_tokens", usage.reasoning));
 }

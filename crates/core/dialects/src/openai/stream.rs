@@ -1,10 +1,10 @@
 //! Parses streaming and non-streaming OpenAI Chat Completions responses into format-independent events.
 
-use super::usage::{note_citations, served_as, usage_of};
-use crate::block_sequencer::Lanes;
-use crate::chat::{Block, Event, Extras, Failure, Stop};
-use crate::json::{self, soft};
-use crate::tokens::Piece;
+use super::usage::{parse_usage, record_citations, record_tier};
+use crate::block_sequencer::BlockSequencer;
+use crate::chat::{BillingExtras, Block, Event, Failure, StopReason};
+use crate::json::{self, lenient};
+use crate::tokens::TokenSource;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -12,15 +12,15 @@ use serde_json::value::RawValue;
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     began: bool,
-    open: Option<Kind>,
+    open: Option<BlockKind>,
     /// The tool calls, in the order in which they started.
     calls: Vec<Call>,
-    lanes: Lanes,
-    extras: Extras,
+    lanes: BlockSequencer,
+    extras: BillingExtras,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum BlockKind {
     Text,
     Thinking,
     Refusal,
@@ -33,19 +33,19 @@ struct Call {
     /// The upstream's index for the call. Some upstreams use the same index for every call.
     index: u64,
     id: String,
-    arguments: Braces,
+    arguments: BraceCounter,
 }
 
 /// A bracket counter that detects when a JSON object that arrives in chunks is complete.
 #[derive(Debug, Default)]
-struct Braces {
+struct BraceCounter {
     depth: usize,
     began: bool,
     in_text: bool,
     is_escaped: bool,
 }
 
-impl Braces {
+impl BraceCounter {
     fn push(&mut self, text: &str) {
         for byte in text.bytes() {
             match byte {
@@ -59,16 +59,16 @@ impl Braces {
         }
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_complete(&self) -> bool {
         self.began && self.depth == 0
     }
 }
 
 #[derive(Deserialize)]
 struct Chunk<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     model: Option<String>,
     #[serde(borrow, default)]
     choices: Option<Vec<Choice<'a>>>,
@@ -82,13 +82,13 @@ struct Chunk<'a> {
 
 #[derive(Deserialize)]
 struct Choice<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     index: Option<u64>,
     #[serde(borrow)]
     delta: Option<Delta<'a>>,
     #[serde(borrow)]
     message: Option<Delta<'a>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     finish_reason: Option<String>,
     /// The error that ended the choice. Source: openrouter.ai/docs/api/reference/errors-and-debugging.
     #[serde(borrow)]
@@ -99,25 +99,25 @@ struct Choice<'a> {
 struct Delta<'a> {
     #[serde(borrow)]
     content: Option<&'a RawValue>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     reasoning_content: Option<String>,
     /// An alternative name for `reasoning_content`. Some upstreams send both.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     reasoning: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     reasoning_signature: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     refusal: Option<String>,
-    #[serde(borrow, default, deserialize_with = "soft")]
-    tool_calls: Option<Vec<Step<'a>>>,
+    #[serde(borrow, default, deserialize_with = "lenient")]
+    tool_calls: Option<Vec<ToolCallDelta<'a>>>,
 }
 
 /// A chunk of a tool call.
 #[derive(Deserialize)]
-struct Step<'a> {
-    #[serde(default, deserialize_with = "soft")]
+struct ToolCallDelta<'a> {
+    #[serde(default, deserialize_with = "lenient")]
     index: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     id: Option<String>,
     #[serde(borrow)]
     function: Option<Function<'a>>,
@@ -127,7 +127,7 @@ struct Step<'a> {
 
 #[derive(Default, Deserialize)]
 struct Function<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     name: Option<String>,
     #[serde(borrow)]
     arguments: Option<&'a RawValue>,
@@ -136,7 +136,7 @@ struct Function<'a> {
 /// A content part that contains text or reasoning.
 #[derive(Deserialize)]
 struct Part<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     text: Option<String>,
     #[serde(borrow, default)]
     thinking: Option<&'a RawValue>,
@@ -147,7 +147,7 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
-    pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         self.read(body, out)?;
         self.lanes.end_all(out);
         Ok(())
@@ -166,7 +166,7 @@ impl Reader {
         let mut repaired = String::new();
         let chunk: Chunk<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         if let Some(error) = chunk.error.filter(|raw| raw.get() != "null") {
-            out.push(Event::Failed(failure(0, &format!(r#"{{"error":{error}}}"#))));
+            out.push(Event::Failed(parse_error(0, &format!(r#"{{"error":{error}}}"#))));
             return Ok(());
         }
         if !std::mem::replace(&mut self.began, true) {
@@ -178,65 +178,65 @@ impl Reader {
             }
             if choice.finish_reason.as_deref() == Some("error") {
                 let error = choice.error.map_or("null", RawValue::get);
-                out.push(Event::Failed(failure(0, &format!(r#"{{"error":{error}}}"#))));
+                out.push(Event::Failed(parse_error(0, &format!(r#"{{"error":{error}}}"#))));
                 return Ok(());
             }
-            self.delta(choice.delta.or(choice.message).unwrap_or_default(), out)?;
+            self.handle_delta(choice.delta.or(choice.message).unwrap_or_default(), out)?;
             if let Some(reason) = choice.finish_reason {
                 self.lanes.end_all(out);
-                out.push(Event::Stop(stop(&reason)));
+                out.push(Event::Stop(parse_stop(&reason)));
             }
         }
-        chunk.service_tier.into_iter().for_each(|raw| served_as(raw.get(), &mut self.extras));
-        note_citations(data.as_bytes(), &mut self.extras);
-        let usage = chunk.usage.and_then(|raw| usage_of(raw.get()));
-        out.extend(usage.map(|usage| Event::Usage(self.extras.with(usage))));
+        chunk.service_tier.into_iter().for_each(|raw| record_tier(raw.get(), &mut self.extras));
+        record_citations(data.as_bytes(), &mut self.extras);
+        let usage = chunk.usage.and_then(|raw| parse_usage(raw.get()));
+        out.extend(usage.map(|usage| Event::Usage(self.extras.with_tokens(usage))));
         Ok(())
     }
 
-    fn delta(&mut self, delta: Delta<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        self.text(Kind::Thinking, Block::Thinking, delta.reasoning_content.or(delta.reasoning), out);
+    fn handle_delta(&mut self, delta: Delta<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+        self.push_text(BlockKind::Thinking, Block::Thinking, delta.reasoning_content.or(delta.reasoning), out);
         if let Some(signature) = delta.reasoning_signature {
-            self.open(Kind::Thinking, Block::Thinking, out);
+            self.open_block(BlockKind::Thinking, Block::Thinking, out);
             out.push(Event::Signature(signature));
         }
         if let Some(content) = delta.content {
-            self.content(content.get(), out);
+            self.handle_content(content.get(), out);
         }
-        self.text(Kind::Refusal, Block::Refusal, delta.refusal, out);
+        self.push_text(BlockKind::Refusal, Block::Refusal, delta.refusal, out);
         for (place, step) in delta.tool_calls.into_iter().flatten().enumerate() {
-            self.step(place as u64, step, out)?;
+            self.handle_call_delta(place as u64, step, out)?;
         }
         Ok(())
     }
 
     /// Parses `content`, which is either a string or an array of parts. Some models also put their reasoning in the
     /// parts.
-    fn content(&mut self, raw: &str, out: &mut Vec<Event>) {
+    fn handle_content(&mut self, raw: &str, out: &mut Vec<Event>) {
         if let Ok(text) = serde_json::from_str(raw) {
-            return self.text(Kind::Text, Block::Text, text, out);
+            return self.push_text(BlockKind::Text, Block::Text, text, out);
         }
         for part in serde_json::from_str::<Vec<Part<'_>>>(raw).unwrap_or_default() {
             if let Some(thinking) = part.thinking {
                 let mut reasoning = String::new();
-                json::texts(thinking.get(), &mut |piece| {
-                    if let Piece::Text(text) = piece {
+                json::visit_texts(thinking.get(), &mut |piece| {
+                    if let TokenSource::Text(text) = piece {
                         reasoning.push_str(text);
                     }
                 });
-                self.text(Kind::Thinking, Block::Thinking, Some(reasoning), out);
+                self.push_text(BlockKind::Thinking, Block::Thinking, Some(reasoning), out);
             }
-            self.text(Kind::Text, Block::Text, part.text, out);
+            self.push_text(BlockKind::Text, Block::Text, part.text, out);
         }
     }
 
-    fn text(&mut self, kind: Kind, block: Block, text: Option<String>, out: &mut Vec<Event>) {
+    fn push_text(&mut self, kind: BlockKind, block: Block, text: Option<String>, out: &mut Vec<Event>) {
         let Some(text) = text.filter(|text| !text.is_empty()) else { return };
-        self.open(kind, block, out);
+        self.open_block(kind, block, out);
         out.push(Event::Delta(text));
     }
 
-    fn open(&mut self, kind: Kind, block: Block, out: &mut Vec<Event>) {
+    fn open_block(&mut self, kind: BlockKind, block: Block, out: &mut Vec<Event>) {
         if self.open != Some(kind) {
             self.lanes.end_all(out);
             self.open = Some(kind);
@@ -244,56 +244,61 @@ impl Reader {
         }
     }
 
-    fn step(&mut self, place: u64, step: Step<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn handle_call_delta(
+        &mut self,
+        place: u64,
+        step: ToolCallDelta<'_>,
+        out: &mut Vec<Event>,
+    ) -> Result<(), &'static str> {
         let index = step.index.unwrap_or(place);
         let function = step.function.unwrap_or_default();
         let id = step.id.filter(|id| !id.is_empty());
         let name = function.name.filter(|name| !name.is_empty());
         let known = self.calls.iter().rposition(|call| call.index == index);
-        let is_same = |call: &Call| id.as_ref().map_or(!call.arguments.is_whole(), |id| *id == call.id);
+        let is_same = |call: &Call| id.as_ref().map_or(!call.arguments.is_complete(), |id| *id == call.id);
         let goes_on = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
         let at = match (goes_on, name) {
-            (Some(at), _) if self.lanes.knows(at as u64) => at,
+            (Some(at), _) if self.lanes.contains(at as u64) => at,
             // Ignore chunks that arrive after the call has ended.
             (Some(_), None) => return Ok(()),
-            (_, Some(name)) => self.begin(index, id, name, out),
+            (_, Some(name)) => self.start_call(index, id, name, out),
             (None, None) => return Err("contains a tool call without a name"),
         };
         let signature = step.extra_content.as_ref().and_then(|extra| extra["google"]["thought_signature"].as_str());
         if let Some(text) = signature {
-            self.lanes.more(at as u64, Event::Signature(text.to_owned()), out);
+            self.lanes.push(at as u64, Event::Signature(text.to_owned()), out);
         }
         // Arguments should be a string that contains JSON, but accept a raw JSON value too.
         let arguments = function.arguments.map(RawValue::get).filter(|raw| *raw != "null");
         let arguments = arguments.map(|raw| serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned()));
         if let Some(text) = arguments.filter(|text: &String| !text.is_empty()) {
             self.calls[at].arguments.push(&text);
-            self.lanes.more(at as u64, Event::Delta(text), out);
+            self.lanes.push(at as u64, Event::Delta(text), out);
         }
-        self.go_on(out);
+        self.end_complete_calls(out);
         Ok(())
     }
 
-    fn begin(&mut self, index: u64, id: Option<String>, name: String, out: &mut Vec<Event>) -> usize {
+    fn start_call(&mut self, index: u64, id: Option<String>, name: String, out: &mut Vec<Event>) -> usize {
         let at = self.calls.len();
-        if self.open != Some(Kind::Tool) {
+        if self.open != Some(BlockKind::Tool) {
             self.lanes.end_all(out);
-            self.open = Some(Kind::Tool);
+            self.open = Some(BlockKind::Tool);
         }
         let id = id.unwrap_or_else(|| format!("call_{}", at + 1));
         // Reusing an index ends the previous call with that index.
         if let Some(before) = self.calls.iter().rposition(|call| call.index == index) {
             self.lanes.end(before as u64, out);
         }
-        self.calls.push(Call { index, id: id.clone(), arguments: Braces::default() });
-        self.lanes.begin(at as u64, Event::Open(Block::Tool { id, name }), out);
+        self.calls.push(Call { index, id: id.clone(), arguments: BraceCounter::default() });
+        self.lanes.start(at as u64, Event::Open(Block::Tool { id, name }), out);
         at
     }
 
     /// Ends the open tool call while its arguments are complete and other calls are waiting.
-    fn go_on(&mut self, out: &mut Vec<Event>) {
-        while let Some(open) = self.lanes.open().filter(|_| self.lanes.has_waiting()) {
-            if !self.calls[open as usize].arguments.is_whole() {
+    fn end_complete_calls(&mut self, out: &mut Vec<Event>) {
+        while let Some(open) = self.lanes.open_key().filter(|_| self.lanes.has_waiting()) {
+            if !self.calls[open as usize].arguments.is_complete() {
                 return;
             }
             self.lanes.end(open, out);
@@ -301,32 +306,32 @@ impl Reader {
     }
 }
 
-fn stop(reason: &str) -> Stop {
+fn parse_stop(reason: &str) -> StopReason {
     match reason {
-        "length" => Stop::Length,
-        "tool_calls" | "function_call" => Stop::Tool,
-        "content_filter" => Stop::Filter,
-        _ => Stop::End,
+        "length" => StopReason::Length,
+        "tool_calls" | "function_call" => StopReason::Tool,
+        "content_filter" => StopReason::Filter,
+        _ => StopReason::End,
     }
 }
 
 /// Parses an OpenAI error body.
-pub(crate) fn failure(status: u16, body: &str) -> Failure {
+pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
-    struct Envelope {
+    struct ErrorEnvelope {
         #[serde(default)]
-        error: Inner,
+        error: ErrorFields,
     }
     #[derive(Default, Deserialize)]
     #[serde(default)]
-    struct Inner {
+    struct ErrorFields {
         message: Option<String>,
         param: Option<String>,
         #[serde(default, deserialize_with = "crate::json::small_tree")]
         code: Option<serde_json::Value>,
         r#type: Option<String>,
     }
-    let Envelope { error } = serde_json::from_str(body).unwrap_or_default();
+    let ErrorEnvelope { error } = serde_json::from_str(body).unwrap_or_default();
     // Some upstreams put the HTTP status in `code`.
     let said = error.code.as_ref().and_then(serde_json::Value::as_u64).and_then(|code| u16::try_from(code).ok());
     let code = match error.code {

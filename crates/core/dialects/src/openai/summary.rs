@@ -2,22 +2,22 @@
 
 use super::super::json::{self, Field, range_in};
 use super::event;
-use super::usage::{has_audio, note_citations, served_as, usage_of};
-use crate::chat::{AnswerSummary, Keep};
-use crate::tokens::Piece;
+use super::usage::{has_audio, parse_usage, record_citations, record_tier};
+use crate::chat::{EventAction, ResponseSummary};
+use crate::tokens::TokenSource;
 use memchr::memmem;
 use simdutf8::basic::from_utf8;
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Top {
+pub(super) enum ResponseField {
     Choices,
     Usage,
     ServiceTier,
 }
 
-impl Field for Top {
-    fn named(name: &str) -> Option<Self> {
+impl Field for ResponseField {
+    fn from_name(name: &str) -> Option<Self> {
         match name {
             "choices" => Some(Self::Choices),
             "usage" => Some(Self::Usage),
@@ -28,13 +28,13 @@ impl Field for Top {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum InChoice {
+pub(super) enum ChoiceField {
     Written,
     FinishReason,
 }
 
-impl Field for InChoice {
-    fn named(name: &str) -> Option<Self> {
+impl Field for ChoiceField {
+    fn from_name(name: &str) -> Option<Self> {
         match name {
             "delta" | "message" | "text" => Some(Self::Written),
             "finish_reason" => Some(Self::FinishReason),
@@ -45,35 +45,35 @@ impl Field for InChoice {
 
 /// The raw fields of a stream event other than the model's output.
 #[derive(Debug, Default)]
-pub(super) struct Said<'a> {
+pub(super) struct EventFields<'a> {
     pub(super) has_no_choice: bool,
     usage: Option<&'a str>,
     null_usage: Option<&'a str>,
     service_tier: Option<&'a str>,
 }
 
-impl<'a> Said<'a> {
+impl<'a> EventFields<'a> {
     /// Records a field. The last duplicate wins.
-    pub(super) fn note(&mut self, field: Top, raw: &'a str) {
+    pub(super) fn record(&mut self, field: ResponseField, raw: &'a str) {
         match field {
-            Top::Choices => self.has_no_choice = is_empty_array(raw),
-            Top::Usage if raw == "null" => self.null_usage = Some(raw),
-            Top::Usage => self.usage = Some(raw),
-            Top::ServiceTier => self.service_tier = Some(raw),
+            ResponseField::Choices => self.has_no_choice = is_empty_array(raw),
+            ResponseField::Usage if raw == "null" => self.null_usage = Some(raw),
+            ResponseField::Usage => self.usage = Some(raw),
+            ResponseField::ServiceTier => self.service_tier = Some(raw),
         }
     }
 }
 
 /// Records a non-streaming response in `seen`. Returns whether the body is a JSON object.
-pub fn read(body: &[u8], seen: &mut AnswerSummary) -> bool {
-    let members = from_utf8(body).ok().and_then(|text| json::members::<Top>(text).ok());
+pub fn read(body: &[u8], seen: &mut ResponseSummary) -> bool {
+    let members = from_utf8(body).ok().and_then(|text| json::members::<ResponseField>(text).ok());
     let Some(members) = members else { return false };
     let last = |field| members.iter().rfind(|member| member.field == field).map(|member| member.raw);
-    last(Top::ServiceTier).into_iter().for_each(|raw| served_as(raw, &mut seen.extras));
-    note_citations(body, &mut seen.extras);
-    seen.usage = last(Top::Usage).and_then(usage_of).map(|usage| seen.extras.with(usage));
+    last(ResponseField::ServiceTier).into_iter().for_each(|raw| record_tier(raw, &mut seen.extras));
+    record_citations(body, &mut seen.extras);
+    seen.usage = last(ResponseField::Usage).and_then(parse_usage).map(|usage| seen.extras.with_tokens(usage));
     if seen.usage.is_none() {
-        let choices = members.iter().filter(|member| member.field == Top::Choices);
+        let choices = members.iter().filter(|member| member.field == ResponseField::Choices);
         choices.for_each(|member| read_choices(member.raw, seen));
     }
     true
@@ -81,32 +81,35 @@ pub fn read(body: &[u8], seen: &mut AnswerSummary) -> bool {
 
 /// Records one stream event in `seen` and returns which part of the event to forward to the client. `injected`
 /// indicates that only the gateway, and not the client, requested usage.
-pub fn read_event(data: &[u8], injected: bool, seen: &mut AnswerSummary) -> Keep {
+pub fn read_event(data: &[u8], injected: bool, seen: &mut ResponseSummary) -> EventAction {
     if data == b"[DONE]" {
         seen.done = true;
-        return Keep::All;
+        return EventAction::All;
     }
-    let Ok(text) = from_utf8(data) else { return Keep::All };
-    let Some(said) = event::read(text, seen).or_else(|| in_parts(text, seen)) else { return Keep::All };
-    note_citations(data, &mut seen.extras);
+    let Ok(text) = from_utf8(data) else { return EventAction::All };
+    let Some(said) = event::read(text, seen).or_else(|| parse_by_field(text, seen)) else { return EventAction::All };
+    record_citations(data, &mut seen.extras);
     if has_audio(data) {
         seen.audio_bytes += data.len() as u64;
     }
-    said.service_tier.into_iter().for_each(|raw| served_as(raw, &mut seen.extras));
-    seen.usage = said.usage.and_then(usage_of).map(|usage| seen.extras.with(usage)).or_else(|| seen.usage.take());
+    said.service_tier.into_iter().for_each(|raw| record_tier(raw, &mut seen.extras));
+    seen.usage =
+        said.usage.and_then(parse_usage).map(|usage| seen.extras.with_tokens(usage)).or_else(|| seen.usage.take());
     match said.null_usage {
-        Some(raw) if injected => without_member(data, range_in(text, raw)).map_or(Keep::All, Keep::Without),
-        None if injected && said.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => Keep::Nothing,
-        _ => Keep::All,
+        Some(raw) if injected => {
+            removal_range(data, range_in(text, raw)).map_or(EventAction::All, EventAction::Without)
+        }
+        None if injected && said.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => EventAction::Nothing,
+        _ => EventAction::All,
     }
 }
 
 /// Parses an event field by field, so that one malformed field does not hide the others.
-pub(super) fn in_parts<'a>(text: &'a str, seen: &mut AnswerSummary) -> Option<Said<'a>> {
-    let mut said = Said::default();
-    for member in json::members::<Top>(text).ok()? {
-        said.note(member.field, member.raw);
-        if member.field == Top::Choices {
+pub(super) fn parse_by_field<'a>(text: &'a str, seen: &mut ResponseSummary) -> Option<EventFields<'a>> {
+    let mut said = EventFields::default();
+    for member in json::members::<ResponseField>(text).ok()? {
+        said.record(member.field, member.raw);
+        if member.field == ResponseField::Choices {
             read_choices(member.raw, seen);
         }
     }
@@ -117,15 +120,15 @@ fn is_empty_array(raw: &str) -> bool {
     raw.starts_with('[') && raw[1..].trim_start().starts_with(']')
 }
 
-fn read_choices(raw: &str, seen: &mut AnswerSummary) {
+fn read_choices(raw: &str, seen: &mut ResponseSummary) {
     let Ok(choices) = serde_json::from_str::<Vec<&serde_json::value::RawValue>>(raw) else { return };
     for choice in choices {
-        for member in json::members::<InChoice>(choice.get()).unwrap_or_default() {
+        for member in json::members::<ChoiceField>(choice.get()).unwrap_or_default() {
             match member.field {
-                InChoice::FinishReason => seen.finished |= member.raw != "null",
-                InChoice::Written => json::texts(member.raw, &mut |piece| {
-                    if piece != Piece::Message {
-                        seen.written.gather(piece);
+                ChoiceField::FinishReason => seen.finished |= member.raw != "null",
+                ChoiceField::Written => json::visit_texts(member.raw, &mut |piece| {
+                    if piece != TokenSource::Message {
+                        seen.written.add_buffered(piece);
                     }
                 }),
             }
@@ -134,7 +137,7 @@ fn read_choices(raw: &str, seen: &mut AnswerSummary) {
 }
 
 /// Returns the byte range of `"usage": VALUE` and its separating comma, given the range of the value.
-fn without_member(data: &[u8], value: Range<usize>) -> Option<Range<usize>> {
+fn removal_range(data: &[u8], value: Range<usize>) -> Option<Range<usize>> {
     let before = data[..value.start].trim_ascii_end().strip_suffix(b":")?;
     let before = before.trim_ascii_end().strip_suffix(b"\"usage\"")?.trim_ascii_end();
     if let Some(rest) = before.strip_suffix(b",") {
@@ -148,12 +151,12 @@ fn without_member(data: &[u8], value: Range<usize>) -> Option<Range<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chat::{Basis, Usage};
+    use crate::chat::{Usage, UsageBasis};
     use crate::tokens::Meter;
     use crate::tokens::Tokenizer;
 
-    fn seen() -> AnswerSummary {
-        AnswerSummary::new(Meter::new(Tokenizer::O200kBase))
+    fn seen() -> ResponseSummary {
+        ResponseSummary::new(Meter::new(Tokenizer::O200kBase))
     }
 
     #[test]
@@ -182,7 +185,7 @@ mod tests {
         assert!(read(body, &mut seen));
         assert_eq!(
             seen.usage(30, 1_000),
-            Usage { prompt: 30, completion: 2, basis: Basis::Counted, ..Usage::default() }
+            Usage { prompt: 30, completion: 2, basis: UsageBasis::Counted, ..Usage::default() }
         );
         assert!(!read(b"<html>", &mut seen));
     }
@@ -190,9 +193,9 @@ mod tests {
     #[test]
     fn the_client_sees_usage_only_if_requested() {
         let only = br#"{"choices":[],"usage":{"prompt_tokens":1,"completion_tokens":2}}"#;
-        assert_eq!(read_event(only, true, &mut seen()), Keep::Nothing);
-        assert_eq!(read_event(only, false, &mut seen()), Keep::All);
-        assert_eq!(read_event(br#"{"choices":[]}"#, true, &mut seen()), Keep::All);
+        assert_eq!(read_event(only, true, &mut seen()), EventAction::Nothing);
+        assert_eq!(read_event(only, false, &mut seen()), EventAction::All);
+        assert_eq!(read_event(br#"{"choices":[]}"#, true, &mut seen()), EventAction::All);
         for (event, left) in [
             (r#"{"choices":[{}],"usage":null}"#, r#"{"choices":[{}]}"#),
             (r#"{"usage" : null, "choices":[{}]}"#, r#"{ "choices":[{}]}"#),
@@ -201,11 +204,11 @@ mod tests {
                 r#"{"a":"\"usage\":null" ,"b":{"usage":null}}"#,
             ),
         ] {
-            let Keep::Without(cut) = read_event(event.as_bytes(), true, &mut seen()) else { panic!("{event}") };
+            let EventAction::Without(cut) = read_event(event.as_bytes(), true, &mut seen()) else { panic!("{event}") };
             let mut text = event.to_owned();
             text.replace_range(cut, "");
             assert_eq!(text, left);
-            assert_eq!(read_event(event.as_bytes(), false, &mut seen()), Keep::All);
+            assert_eq!(read_event(event.as_bytes(), false, &mut seen()), EventAction::All);
         }
     }
 
@@ -224,6 +227,9 @@ mod tests {
         assert!(seen.finished && !seen.done);
         read_event(b"[DONE]", true, &mut seen);
         assert!(seen.done);
-        assert_eq!(seen.usage(5, 100), Usage { prompt: 5, completion: 2, basis: Basis::Counted, ..Usage::default() });
+        assert_eq!(
+            seen.usage(5, 100),
+            Usage { prompt: 5, completion: 2, basis: UsageBasis::Counted, ..Usage::default() }
+        );
     }
 }

@@ -1,8 +1,10 @@
 //! Writes an OpenAI Chat Completions request from the intermediate representation.
 
-use crate::chat::{Changes, Choice, Format, Head, Kind, Media, Part, Request, Role, Source, Turn, arguments};
+use crate::chat::{
+    Format, Media, MediaKind, Part, Request, RequestChanges, RequestParams, Role, Source, ToolChoice, Turn, arguments,
+};
 use crate::error::Error;
-use crate::fields::refused;
+use crate::fields::unsupported_error;
 use crate::json_writer::{self, Array, Object};
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
@@ -14,25 +16,29 @@ const USER_BYTES_MAX: usize = 64;
 ///
 /// # Errors
 /// Returns an error that names the field if the format cannot express part of the request.
-pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
+pub(crate) fn write_request(
+    request: &Request,
+    head: &RequestParams,
+    changes: RequestChanges<'_>,
+) -> Result<Vec<u8>, Error> {
     let thoughts_go_back = changes.profile.model.thoughts_go_back;
-    json_writer::request(request.bytes, |o| {
+    json_writer::build_request(request.bytes, |o| {
         o.text("model", changes.model);
-        o.each("messages", &request.turns, |messages, turn| turn_messages(messages, turn, thoughts_go_back))?;
+        o.try_array("messages", &request.turns, |messages, turn| write_turn(messages, turn, thoughts_go_back))?;
         if let Some(cap) = changes.output_max {
-            o.whole(changes.output_field, cap);
+            o.integer(changes.output_field, cap);
         }
         if head.stream {
             o.flag("stream", true).object("stream_options", |o| {
                 o.flag("include_usage", true);
             });
         }
-        sampling(o, request);
-        tools(o, request);
+        write_sampling(o, request);
+        write_tools(o, request);
         if !request.stop.is_empty() {
             o.texts("stop", &request.stop);
         }
-        format(o, &request.format);
+        write_format(o, &request.format);
         if let Some(word) = request.reasoning.and_then(|reasoning| changes.profile.model.effort(reasoning.how)) {
             o.text("reasoning_effort", word);
         }
@@ -54,7 +60,7 @@ pub(crate) fn short_user(user: &str) -> Cow<'_, str> {
     if user.len() <= USER_BYTES_MAX { user.into() } else { hex::encode(Sha256::digest(user)).into() }
 }
 
-fn sampling(o: &mut Object<'_>, request: &Request) {
+fn write_sampling(o: &mut Object<'_>, request: &Request) {
     let s = &request.sampling;
     for (name, value) in [
         ("temperature", s.temperature),
@@ -71,37 +77,37 @@ fn sampling(o: &mut Object<'_>, request: &Request) {
     }
 }
 
-fn tools(o: &mut Object<'_>, request: &Request) {
+fn write_tools(o: &mut Object<'_>, request: &Request) {
     if request.tools.is_empty() {
         return;
     }
     o.array("tools", |tools| {
         for tool in request.allowed_tools() {
             tools.object(|o| {
-                o.text("type", "function").object("function", |o| function(o, tool));
+                o.text("type", "function").object("function", |o| write_function(o, tool));
             });
         }
     });
     match &request.choice {
         None => {}
-        Some(Choice::Auto) => _ = o.text("tool_choice", "auto"),
-        Some(Choice::None) => _ = o.text("tool_choice", "none"),
-        Some(Choice::Any(names)) if names.len() == 1 => {
+        Some(ToolChoice::Auto) => _ = o.text("tool_choice", "auto"),
+        Some(ToolChoice::None) => _ = o.text("tool_choice", "none"),
+        Some(ToolChoice::Any(names)) if names.len() == 1 => {
             o.object("tool_choice", |o| {
                 o.text("type", "function").object("function", |o| _ = o.text("name", &names[0]));
             });
         }
-        Some(Choice::Any(_)) => _ = o.text("tool_choice", "required"),
+        Some(ToolChoice::Any(_)) => _ = o.text("tool_choice", "required"),
     }
     if let Some(parallel) = request.parallel {
         o.flag("parallel_tool_calls", parallel);
     }
 }
 
-fn function(o: &mut Object<'_>, tool: &crate::chat::Tool) {
+fn write_function(o: &mut Object<'_>, tool: &crate::chat::Tool) {
     o.text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.raw("description", description.written());
+        o.raw("description", description.as_json());
     }
     if let Some(schema) = &tool.schema {
         o.raw("parameters", schema);
@@ -111,7 +117,7 @@ fn function(o: &mut Object<'_>, tool: &crate::chat::Tool) {
     }
 }
 
-fn format(o: &mut Object<'_>, format: &Format) {
+fn write_format(o: &mut Object<'_>, format: &Format) {
     match format {
         Format::Text => {}
         Format::Json => _ = o.object("response_format", |o| _ = o.text("type", "json_object")),
@@ -128,42 +134,44 @@ fn format(o: &mut Object<'_>, format: &Format) {
     }
 }
 
-fn turn_messages(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) -> Result<(), Error> {
+fn write_turn(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) -> Result<(), Error> {
     match turn.role {
-        Role::System => said(messages, "system", &turn.parts.iter().collect::<Vec<_>>()),
+        Role::System => write_message(messages, "system", &turn.parts.iter().collect::<Vec<_>>()),
         Role::User => {
             // Tool results come first because they must directly follow their calls.
             for part in &turn.parts {
                 if let Part::ToolResult { id, parts, .. } = part {
-                    result(messages, id, parts)?;
+                    write_result(messages, id, parts)?;
                 }
             }
             let rest: Vec<&Part> = turn.parts.iter().filter(|part| !matches!(part, Part::ToolResult { .. })).collect();
-            if rest.is_empty() { Ok(()) } else { said(messages, "user", &rest) }
+            if rest.is_empty() { Ok(()) } else { write_message(messages, "user", &rest) }
         }
-        Role::Assistant => assistant(messages, &turn.parts, thoughts_go_back),
+        Role::Assistant => write_assistant(messages, &turn.parts, thoughts_go_back),
     }
 }
 
 /// Writes a tool result. A tool message can contain only text.
-fn result(messages: &mut Array<'_>, id: &str, parts: &[Part]) -> Result<(), Error> {
+fn write_result(messages: &mut Array<'_>, id: &str, parts: &[Part]) -> Result<(), Error> {
     if parts.iter().any(|part| !matches!(part, Part::Text(_))) {
-        return Err(refused("messages.content.tool_result.content"));
+        return Err(unsupported_error("messages.content.tool_result.content"));
     }
-    messages.try_object(|o| content(o.text("role", "tool").text("tool_call_id", id), &parts.iter().collect::<Vec<_>>()))
+    messages.try_object(|o| {
+        write_content(o.text("role", "tool").text("tool_call_id", id), &parts.iter().collect::<Vec<_>>())
+    })
 }
 
-fn said(messages: &mut Array<'_>, role: &str, parts: &[&Part]) -> Result<(), Error> {
-    messages.try_object(|o| content(o.text("role", role), parts))
+fn write_message(messages: &mut Array<'_>, role: &str, parts: &[&Part]) -> Result<(), Error> {
+    messages.try_object(|o| write_content(o.text("role", role), parts))
 }
 
-fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -> Result<(), Error> {
+fn write_assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -> Result<(), Error> {
     let texts: Vec<&Part> = parts.iter().filter(|part| matches!(part, Part::Text(_))).collect();
     if parts.iter().any(|part| matches!(part, Part::Media(_) | Part::ToolResult { .. })) {
-        return Err(refused("messages.content"));
+        return Err(unsupported_error("messages.content"));
     }
     let refusal: String =
-        parts.iter().filter_map(|p| if let Part::Refusal(text) = p { Some(text.said()) } else { None }).collect();
+        parts.iter().filter_map(|p| if let Part::Refusal(text) = p { Some(text.decode()) } else { None }).collect();
     let calls: Vec<_> =
         parts.iter().filter_map(|p| if let Part::ToolUse(call) = p { Some(call) } else { None }).collect();
     if texts.is_empty() && refusal.is_empty() && calls.is_empty() {
@@ -175,7 +183,7 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
         if texts.is_empty() {
             o.null("content");
         } else {
-            content(o, &texts)?;
+            write_content(o, &texts)?;
         }
         if thoughts_go_back {
             let reasoning =
@@ -204,41 +212,41 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
 }
 
 /// Writes `content` as a string for a single text, as an empty string for no parts, and as an array otherwise.
-fn content(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
+fn write_content(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
     match parts {
         [] => _ = o.text("content", ""),
-        [Part::Text(text)] => _ = o.raw("content", text.written()),
-        _ => _ = o.each("content", parts.iter().copied(), part)?,
+        [Part::Text(text)] => _ = o.raw("content", text.as_json()),
+        _ => _ = o.try_array("content", parts.iter().copied(), write_part)?,
     }
     Ok(())
 }
 
-fn part(array: &mut Array<'_>, part: &Part) -> Result<(), Error> {
+fn write_part(array: &mut Array<'_>, part: &Part) -> Result<(), Error> {
     match part {
-        Part::Text(text) => array.object(|o| _ = o.text("type", "text").raw("text", text.written())),
-        Part::Media(media) => self::media(array, media)?,
-        _ => return Err(refused("messages.content")),
+        Part::Text(text) => array.object(|o| _ = o.text("type", "text").raw("text", text.as_json())),
+        Part::Media(media) => self::write_media(array, media)?,
+        _ => return Err(unsupported_error("messages.content")),
     }
     Ok(())
 }
 
-fn media(array: &mut Array<'_>, media: &Media) -> Result<(), Error> {
+fn write_media(array: &mut Array<'_>, media: &Media) -> Result<(), Error> {
     match (media.kind, &media.source) {
-        (Kind::Image, source) => array.object(|o| {
+        (MediaKind::Image, source) => array.object(|o| {
             o.text("type", "image_url").object("image_url", |o| _ = o.text("url", &source.to_url()));
         }),
-        (Kind::Audio, Source::Inline { mime, data }) => array.object(|o| {
+        (MediaKind::Audio, Source::Inline { mime, data }) => array.object(|o| {
             let format = mime.rsplit('/').next().unwrap_or("wav").trim_start_matches("x-");
             o.text("type", "input_audio").object("input_audio", |o| {
                 o.text("data", data).text("format", if format == "mpeg" { "mp3" } else { format });
             });
         }),
-        (Kind::Document, source @ Source::Inline { .. }) => array.object(|o| {
+        (MediaKind::Document, source @ Source::Inline { .. }) => array.object(|o| {
             o.text("type", "file").object("file", |o| {
                 o.text("filename", media.name.as_deref().unwrap_or("document.pdf")).text("file_data", &source.to_url());
             });
         }),
-        (_, Source::Url { .. }) => return Err(refused("messages.content.source.url")),
+        (_, Source::Url { .. }) => return Err(unsupported_error("messages.content.source.url")),
     }
     Ok(())
 }

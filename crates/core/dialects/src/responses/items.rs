@@ -2,7 +2,7 @@
 //! later requests.
 
 use crate::error::Error;
-use crate::fields::{At, Fields, Members, elements, of_type, wrong};
+use crate::fields::{Fields, JsonNode, Members, elements, type_error, type_field};
 use crate::json_writer::{Array, Object, array_text, object_text};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// Returns an error if the body or its `input` is malformed.
-pub fn continued(body: &[u8], before: &[String]) -> Result<String, Error> {
+pub fn prepend_history(body: &[u8], before: &[String]) -> Result<String, Error> {
     let text = text(body)?;
-    let Members(members) = serde_json::from_str(text).map_err(|cause| crate::not_json(&cause))?;
+    let Members(members) = serde_json::from_str(text).map_err(|cause| crate::invalid_json_error(&cause))?;
     let mut failed = None;
     let written = object_text(|o| {
         let mut has_input = false;
@@ -25,7 +25,7 @@ pub fn continued(body: &[u8], before: &[String]) -> Result<String, Error> {
                 "input" if has_input => {}
                 "input" => {
                     has_input = true;
-                    o.array("input", |array| failed = input(array, raw, before).err());
+                    o.array("input", |array| failed = write_input(array, raw, before).err());
                 }
                 name => _ = o.raw(name, raw),
             }
@@ -37,7 +37,7 @@ pub fn continued(body: &[u8], before: &[String]) -> Result<String, Error> {
     failed.map_or(Ok(written), Err)
 }
 
-fn input(array: &mut Array<'_>, raw: &str, before: &[String]) -> Result<(), Error> {
+fn write_input(array: &mut Array<'_>, raw: &str, before: &[String]) -> Result<(), Error> {
     before.iter().for_each(|item| array.raw(item));
     if raw.starts_with('"') {
         array.object(|o| _ = o.text("type", "message").text("role", "user").raw("content", raw));
@@ -50,18 +50,18 @@ fn input(array: &mut Array<'_>, raw: &str, before: &[String]) -> Result<(), Erro
 /// Returns the IDs of the `item_reference` items in a request.
 pub fn references(body: &[u8]) -> Vec<String> {
     let input = || {
-        let raw = Fields::of("", text(body)?)?.take("input").unwrap_or("[]");
+        let raw = Fields::parse("", text(body)?)?.take("input").unwrap_or("[]");
         elements("input", raw)
     };
     input().unwrap_or_default().iter().filter(|item| is_reference(item)).filter_map(|item| id(item.raw)).collect()
 }
 
-fn is_reference(item: &At<'_>) -> bool {
-    of_type(item).as_deref() == Some("item_reference")
+fn is_reference(item: &JsonNode<'_>) -> bool {
+    type_field(item).as_deref() == Some("item_reference")
 }
 
 /// Derives the response ID from the ID of an item that this gateway generated.
-pub fn response_of(id: &str) -> Option<String> {
+pub fn response_id(id: &str) -> Option<String> {
     let (_, rest) = id.split_once('_')?;
     let (seed, _) = rest.rsplit_once('_')?;
     Some(format!("resp_{seed}"))
@@ -72,9 +72,9 @@ pub fn response_of(id: &str) -> Option<String> {
 /// # Errors
 /// Returns an error if the body or its `input` is malformed, or if the referenced items make the request exceed
 /// `bytes_max`.
-pub fn resolved(body: &[u8], known: &BTreeMap<String, String>, bytes_max: usize) -> Result<String, Error> {
+pub fn resolve_references(body: &[u8], known: &BTreeMap<String, String>, bytes_max: usize) -> Result<String, Error> {
     let mut room = bytes_max.saturating_sub(body.len());
-    let Members(members) = serde_json::from_str(text(body)?).map_err(|cause| crate::not_json(&cause))?;
+    let Members(members) = serde_json::from_str(text(body)?).map_err(|cause| crate::invalid_json_error(&cause))?;
     let mut failed = None;
     let written = object_text(|o| {
         for (name, raw) in &members {
@@ -107,18 +107,18 @@ pub fn resolved(body: &[u8], known: &BTreeMap<String, String>, bytes_max: usize)
 ///
 /// # Errors
 /// Returns an error if the body or its `input` is malformed.
-pub fn of_request(body: &[u8], seed: &str) -> Result<Vec<String>, Error> {
-    let mut top = Fields::of("", text(body)?)?;
+pub fn from_request(body: &[u8], seed: &str) -> Result<Vec<String>, Error> {
+    let mut top = Fields::parse("", text(body)?)?;
     let Some(raw) = top.take("input") else { return Ok(Vec::new()) };
     if raw.starts_with('"') {
-        return Ok(vec![object_text(|o| message(o, &format!("msg_{seed}_in0"), "\"user\"", raw))]);
+        return Ok(vec![object_text(|o| write_message(o, &format!("msg_{seed}_in0"), "\"user\"", raw))]);
     }
     let items = elements("input", raw)?.into_iter().enumerate();
-    items.map(|(place, item)| kept(&item.path(), item.raw, &format!("{seed}_in{place}"))).collect()
+    items.map(|(place, item)| normalize_item(&item.path(), item.raw, &format!("{seed}_in{place}"))).collect()
 }
 
-fn kept(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
-    let Members(members) = serde_json::from_str(raw).map_err(|_| wrong(at, "an object"))?;
+fn normalize_item(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
+    let Members(members) = serde_json::from_str(raw).map_err(|_| type_error(at, "an object"))?;
     let of = |wanted: &str| members.iter().rfind(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let kind = of("type").unwrap_or("\"message\"");
     // OpenAI accepts an item only if its ID has the prefix that OpenAI uses for that type.
@@ -138,7 +138,7 @@ fn kept(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
         }
         for (name, raw) in members.iter().filter(|(name, _)| name != "id" && name != "type") {
             match (name.as_ref(), raw.starts_with('"')) {
-                ("content", true) => content(o, role, raw),
+                ("content", true) => write_content(o, role, raw),
                 (name, _) => _ = o.raw(name, raw),
             }
         }
@@ -152,13 +152,13 @@ pub fn too_many_references(bytes_max: usize) -> Error {
     Error::invalid("input", message)
 }
 
-fn message(o: &mut Object<'_>, id: &str, role: &str, text: &str) {
+fn write_message(o: &mut Object<'_>, id: &str, role: &str, text: &str) {
     o.text("id", id).text("type", "message").text("status", "completed").raw("role", role);
-    content(o, role, text);
+    write_content(o, role, text);
 }
 
 /// Writes `content` as an array with a single text part.
-fn content(o: &mut Object<'_>, role: &str, text: &str) {
+fn write_content(o: &mut Object<'_>, role: &str, text: &str) {
     o.array("content", |content| {
         content.object(|o| {
             if role == "\"assistant\"" {
@@ -174,13 +174,13 @@ fn content(o: &mut Object<'_>, role: &str, text: &str) {
 ///
 /// # Errors
 /// Returns an error if `response` is not a valid response object.
-pub fn of_response(response: &str) -> Result<Vec<String>, Error> {
-    let mut top = Fields::of("", response)?;
+pub fn from_response(response: &str) -> Result<Vec<String>, Error> {
+    let mut top = Fields::parse("", response)?;
     Ok(top.array("output")?.into_iter().map(|item| item.raw.to_owned()).collect())
 }
 
 /// Joins items into a JSON array.
-pub fn joined(items: &[String]) -> String {
+pub fn join(items: &[String]) -> String {
     array_text(|array| items.iter().for_each(|item| array.raw(item)))
 }
 
@@ -194,7 +194,7 @@ pub fn split(array: &str) -> Result<Vec<String>, Error> {
 
 /// Returns the ID of an item.
 pub fn id(item: &str) -> Option<String> {
-    Fields::of("", item).ok()?.text("id").ok()?
+    Fields::parse("", item).ok()?.text("id").ok()?
 }
 
 fn text(body: &[u8]) -> Result<&str, Error> {
@@ -218,10 +218,10 @@ mod tests {
             (r#"{"input":[{"q":1}]}"#, r#"{"input":[{"b":1,"a":2},{"q":1}]}"#),
             (r#"{"model":"m"}"#, r#"{"model":"m","input":[{"b":1,"a":2}]}"#),
         ] {
-            assert_eq!(continued(body.as_bytes(), &before).unwrap(), expected);
+            assert_eq!(prepend_history(body.as_bytes(), &before).unwrap(), expected);
         }
-        assert!(continued(b"{\"input\":7}", &before).is_err());
-        assert!(continued(b"\xff", &before).is_err());
+        assert!(prepend_history(b"{\"input\":7}", &before).is_err());
+        assert!(prepend_history(b"\xff", &before).is_err());
     }
 
     #[test]
@@ -229,19 +229,19 @@ mod tests {
         let body = br#"{"model":"m","input":[{"type":"item_reference","id":"msg_ab_0"},{"role":"user","content":"hi"},
             {"type":"item_reference","id":"msg_theirs"}]}"#;
         assert_eq!(references(body), ["msg_ab_0", "msg_theirs"]);
-        assert_eq!(response_of("msg_ab_0").as_deref(), Some("resp_ab"));
-        assert_eq!(response_of("msg_theirs"), None);
+        assert_eq!(response_id("msg_ab_0").as_deref(), Some("resp_ab"));
+        assert_eq!(response_id("msg_theirs"), None);
         let known = BTreeMap::from([("msg_ab_0".to_owned(), r#"{"id":"msg_ab_0","z":1,"a":2}"#.to_owned())]);
         let expected = r#"{"model":"m","input":[{"id":"msg_ab_0","z":1,"a":2},{"role":"user","content":"hi"},{"type":"item_reference","id":"msg_theirs"}]}"#;
-        assert_eq!(resolved(body, &known, 1_000).unwrap(), expected);
-        assert_eq!(resolved(body, &known, body.len()), Err(too_many_references(body.len())));
+        assert_eq!(resolve_references(body, &known, 1_000).unwrap(), expected);
+        assert_eq!(resolve_references(body, &known, body.len()), Err(too_many_references(body.len())));
     }
 
     #[test]
     fn stored_items_have_ids_types_and_parts() {
         let body = json!({"input": [{"role": "user", "content": "hi"}, {"role": "assistant", "content": "ho"},
             {"type": "function_call_output", "call_id": "c", "output": "o", "id": "fco_1", "status": "incomplete"}]});
-        let items = of_request(body.to_string().as_bytes(), "s").unwrap();
+        let items = from_request(body.to_string().as_bytes(), "s").unwrap();
         let items: Vec<Value> = items.iter().map(|item| serde_json::from_str(item).unwrap()).collect();
         assert_eq!(
             items,
@@ -254,8 +254,8 @@ mod tests {
                     "output": "o"}),
             ]
         );
-        let one = of_request(b"{\"input\":\"hi\"}", "s").unwrap();
+        let one = from_request(b"{\"input\":\"hi\"}", "s").unwrap();
         assert!(one[0].contains("input_text") && id(&one[0]).as_deref() == Some("msg_s_in0"));
-        assert_eq!(split(&joined(&one)).unwrap(), one);
+        assert_eq!(split(&join(&one)).unwrap(), one);
     }
 }

@@ -1,24 +1,24 @@
 //! Parses an OpenAI Responses request into the intermediate representation for translation.
 
 use crate::chat::{
-    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
-    ToolUse,
+    Effort, Format, Media, MediaKind, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
+    ToolChoice, ToolUse,
 };
 use crate::error::Error;
-use crate::fields::{At, Fields, refused};
+use crate::fields::{Fields, JsonNode, unsupported_error};
 use crate::json_writer::object_text;
-use crate::openai::read::{function_tool, schema_format, word_choice};
+use crate::openai::read::{parse_choice_keyword, parse_function_tool, parse_schema_format};
 use crate::shape;
 use std::collections::HashSet;
 
 /// The prefix that marks `encrypted_content` as redacted reasoning, which only its provider can read.
-pub(super) const REDACTED: &str = "redacted:";
+pub(super) const REDACTED_PREFIX: &str = "redacted:";
 
 /// The separator between a namespace and the name of a function in it.
-pub(super) const BETWEEN: &str = "__";
+pub(super) const NAMESPACE_SEPARATOR: &str = "__";
 
 /// The argument name of a function that replaces a custom tool with text input.
-pub(super) const TEXT: &str = "input";
+pub(super) const CUSTOM_TOOL_ARG: &str = "input";
 
 /// The item types for steps of tools that OpenAI runs.
 const HOSTED_ITEMS: [&str; 7] = [
@@ -32,11 +32,11 @@ const HOSTED_ITEMS: [&str; 7] = [
 ];
 
 /// The parameter schema of a function that replaces a custom tool with text input.
-const ONE_TEXT: &str = r#"{"type":"object","properties":{"input":{"type":"string"}},"required":["input"]}"#;
+const CUSTOM_TOOL_SCHEMA: &str = r#"{"type":"object","properties":{"input":{"type":"string"}},"required":["input"]}"#;
 
 /// The fields that concern only OpenAI's own service or the gateway's response store and do not affect the model's
 /// output.
-const OF_THE_SERVICE: [&str; 12] = [
+const SERVICE_FIELDS: [&str; 12] = [
     "client_metadata",
     "image",
     "max_tool_calls",
@@ -55,34 +55,34 @@ const OF_THE_SERVICE: [&str; 12] = [
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
-pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = At::request(body).fields()?;
+pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
+    let mut top = JsonNode::root(body).fields()?;
     top.ignore(&["model", "max_output_tokens"]);
     // The other `include` values concern provider-run tools.
     if top.texts("include")?.iter().any(|wanted| wanted == "message.output_text.logprobs") {
-        return Err(top.refused("include"));
+        return Err(top.unsupported_error("include"));
     }
-    top.ignore(&OF_THE_SERVICE);
+    top.ignore(&SERVICE_FIELDS);
     let mut request = Request::default();
-    if let Some(text) = top.carried("instructions")? {
-        request.say(Role::System, Part::Text(text));
+    if let Some(text) = top.raw_text("instructions")? {
+        request.push_part(Role::System, Part::Text(text));
     }
-    input(&mut request, &mut top)?;
+    parse_input(&mut request, &mut top)?;
     let mut repeated = 0;
     for tool in top.array("tools")? {
-        self::tool(&mut request, &tool, |bytes| {
+        self::parse_tool(&mut request, &tool, |bytes| {
             repeated += bytes;
             shape::check_repeated(repeated, body.len())
         })?;
     }
-    choice(&mut request, &mut top)?;
+    parse_tool_choice(&mut request, &mut top)?;
     request.parallel = top.flag("parallel_tool_calls")?;
     request.sampling =
         Sampling { temperature: top.number("temperature")?, top_p: top.number("top_p")?, ..Sampling::default() };
     if let Some(fields) = top.object("text")? {
-        text(&mut request, fields)?;
+        parse_text_config(&mut request, fields)?;
     }
-    request.reasoning = top.object("reasoning")?.map(reasoning).transpose()?;
+    request.reasoning = top.object("reasoning")?.map(parse_reasoning).transpose()?;
     request.user = top.text("user")?;
     // Reject fields that the client depends on, that exist for safety, or that control where data is stored.
     for (name, usual) in [
@@ -93,18 +93,22 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
         ("moderation", "{}"),
         ("storage_routing", "{}"),
     ] {
-        top.refuse_unless(name, usual)?;
+        top.reject_unless(name, usual)?;
     }
-    request.left_out.extend(top.rest_left_out());
+    request.left_out.extend(top.into_omitted());
     Ok(request)
 }
 
 /// Reads a tool. `repeat` checks the bytes of a namespace before they are copied into each of its functions.
-fn tool(request: &mut Request, tool: &At<'_>, mut repeat: impl FnMut(usize) -> Result<(), Error>) -> Result<(), Error> {
+fn parse_tool(
+    request: &mut Request,
+    tool: &JsonNode<'_>,
+    mut repeat: impl FnMut(usize) -> Result<(), Error>,
+) -> Result<(), Error> {
     let mut fields = tool.fields()?;
-    match fields.need_text("type")?.as_str() {
-        "function" => request.tools.push(function(&mut fields)?),
-        "custom" => request.tools.push(custom(&mut fields)?),
+    match fields.require_text("type")?.as_str() {
+        "function" => request.tools.push(parse_function(&mut fields)?),
+        "custom" => request.tools.push(parse_custom_tool(&mut fields)?),
         // These tools are run by OpenAI.
         "web_search" | "web_search_preview" | "tool_search" | "image_generation" => {
             request.left_out.push("tools".into());
@@ -112,237 +116,243 @@ fn tool(request: &mut Request, tool: &At<'_>, mut repeat: impl FnMut(usize) -> R
         }
         // Other formats have no namespaces, so the namespace becomes a prefix of each function name.
         "namespace" => {
-            let name = fields.need_text("name")?;
+            let name = fields.require_text("name")?;
             let about = fields.text("description")?;
             for inner in fields.array("tools")? {
                 repeat(name.len() + about.as_ref().map_or(0, String::len))?;
                 let mut inner = inner.fields()?;
-                if inner.need_text("type")? != "function" {
-                    return Err(inner.refused("type"));
+                if inner.require_text("type")? != "function" {
+                    return Err(inner.unsupported_error("type"));
                 }
-                let mut tool = function(&mut inner)?;
-                inner.leave_rest();
-                tool.name = spaced(Some(&name), tool.name);
-                tool.description = paragraphs([about.clone(), tool.description.map(|own| own.said().into_owned())]);
+                let mut tool = parse_function(&mut inner)?;
+                inner.omit_rest();
+                tool.name = qualified_name(Some(&name), tool.name);
+                tool.description =
+                    join_paragraphs([about.clone(), tool.description.map(|own| own.decode().into_owned())]);
                 request.tools.push(tool);
             }
         }
-        _ => return Err(fields.refused("type")),
+        _ => return Err(fields.unsupported_error("type")),
     }
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(())
 }
 
 /// Converts a custom tool, which takes text input, to a function with a single argument.
-fn custom(fields: &mut Fields<'_>) -> Result<Tool, Error> {
+fn parse_custom_tool(fields: &mut Fields<'_>) -> Result<Tool, Error> {
     fields.ignore(&["defer_loading"]);
-    let name = fields.need_text("name")?;
+    let name = fields.require_text("name")?;
     let about = fields.text("description")?;
     let mut rule = None;
     if let Some(mut format) = fields.object("format")? {
         let syntax = format.text("syntax")?.unwrap_or_default();
         rule = format.text("definition")?.map(|rule| format!("Its input follows this {syntax} grammar:\n{rule}"));
         format.ignore(&["type"]);
-        format.leave_rest();
+        format.omit_rest();
     }
-    Ok(Tool { name, description: paragraphs([about, rule]), schema: Some(ONE_TEXT.to_owned()), strict: None })
+    Ok(Tool {
+        name,
+        description: join_paragraphs([about, rule]),
+        schema: Some(CUSTOM_TOOL_SCHEMA.to_owned()),
+        strict: None,
+    })
 }
 
-fn paragraphs(texts: [Option<String>; 2]) -> Option<Text> {
+fn join_paragraphs(texts: [Option<String>; 2]) -> Option<Text> {
     texts.into_iter().flatten().reduce(|a, b| a + "\n\n" + &b).map(Text::from)
 }
 
-fn function(fields: &mut Fields<'_>) -> Result<Tool, Error> {
-    fields.refuse_unless("async", "false")?;
+fn parse_function(fields: &mut Fields<'_>) -> Result<Tool, Error> {
+    fields.reject_unless("async", "false")?;
     // Allowed callers and deferred loading do not apply. The output schema is not needed, because the model receives
     // the output in the tool result.
     fields.ignore(&["allowed_callers", "defer_loading", "output_schema"]);
-    function_tool(fields)
+    parse_function_tool(fields)
 }
 
 /// Returns the function name, prefixed with its namespace if it has one.
-fn spaced(namespace: Option<&str>, name: String) -> String {
-    namespace.map_or_else(|| name.clone(), |namespace| format!("{namespace}{BETWEEN}{name}"))
+fn qualified_name(namespace: Option<&str>, name: String) -> String {
+    namespace.map_or_else(|| name.clone(), |namespace| format!("{namespace}{NAMESPACE_SEPARATOR}{name}"))
 }
 
-fn input(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
+fn parse_input(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
     let Some(input) = top.value("input") else { return Ok(()) };
     if !input.raw.starts_with('[') {
         let text = input.content()?;
-        request.say(Role::User, Part::Text(text));
+        request.push_part(Role::User, Part::Text(text));
         return Ok(());
     }
-    input.elements()?.iter().try_for_each(|item| self::item(request, item))
+    input.elements()?.iter().try_for_each(|item| self::parse_item(request, item))
 }
 
-fn item(request: &mut Request, item: &At<'_>) -> Result<(), Error> {
+fn parse_item(request: &mut Request, item: &JsonNode<'_>) -> Result<(), Error> {
     let mut fields = item.fields()?;
     // IDs and statuses matter only to the response store, and `phase` only labels a message.
     fields.ignore(&["id", "status", "phase"]);
     match fields.text("type")?.as_deref() {
-        None | Some("message") => message(request, &mut fields)?,
+        None | Some("message") => parse_message(request, &mut fields)?,
         Some("function_call") => {
             fields.ignore(&["caller", "async"]);
             let extra = fields.object("extra_content")?;
             let namespace = fields.text("namespace")?;
             let call = ToolUse {
-                id: fields.need_text("call_id")?,
-                name: spaced(namespace.as_deref(), fields.need_text("name")?),
+                id: fields.require_text("call_id")?,
+                name: qualified_name(namespace.as_deref(), fields.require_text("name")?),
                 input: fields.text("arguments")?.unwrap_or_default(),
-                signature: extra.map_or(Ok(None), crate::openai::read::signature_of)?,
+                signature: extra.map_or(Ok(None), crate::openai::read::parse_signature)?,
             };
-            request.say(Role::Assistant, Part::ToolUse(call));
+            request.push_part(Role::Assistant, Part::ToolUse(call));
         }
         Some("custom_tool_call") => {
             fields.ignore(&["caller", "namespace"]);
-            let id = fields.need_text("call_id")?;
-            let name = fields.need_text("name")?;
+            let id = fields.require_text("call_id")?;
+            let name = fields.require_text("name")?;
             let text = fields.text("input")?.unwrap_or_default();
-            let input = object_text(|o| _ = o.text(TEXT, &text));
-            request.say(Role::Assistant, Part::ToolUse(ToolUse { id, name, input, signature: None }));
+            let input = object_text(|o| _ = o.text(CUSTOM_TOOL_ARG, &text));
+            request.push_part(Role::Assistant, Part::ToolUse(ToolUse { id, name, input, signature: None }));
         }
         Some("function_call_output" | "custom_tool_call_output") => {
             fields.ignore(&["caller", "name", "namespace"]);
-            let id = fields.need_text("call_id")?;
-            let parts = content(&mut fields, "output")?;
-            request.say(Role::User, Part::ToolResult { id, parts, is_error: false });
+            let id = fields.require_text("call_id")?;
+            let parts = parse_content(&mut fields, "output")?;
+            request.push_part(Role::User, Part::ToolResult { id, parts, is_error: false });
         }
-        Some("reasoning") => reasoning_item(request, &mut fields)?,
+        Some("reasoning") => parse_reasoning_item(request, &mut fields)?,
         // Skip the steps of tools that OpenAI ran. The messages contain their outcome.
         Some(kind) if HOSTED_ITEMS.contains(&kind) => {
             request.left_out.push("input".into());
             return Ok(());
         }
-        Some(_) => return Err(fields.refused("type")),
+        Some(_) => return Err(fields.unsupported_error("type")),
     }
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(())
 }
 
-fn message(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
-    let role = match fields.need_text("role")?.as_str() {
+fn parse_message(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
+    let role = match fields.require_text("role")?.as_str() {
         "system" | "developer" => Role::System,
         "user" => Role::User,
         "assistant" => Role::Assistant,
         _ => return Err(fields.unsupported_role("'system', 'developer', 'user' and 'assistant'")),
     };
-    content(fields, "content")?.into_iter().for_each(|part| request.say(role, part));
+    parse_content(fields, "content")?.into_iter().for_each(|part| request.push_part(role, part));
     Ok(())
 }
 
-fn reasoning_item(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
+fn parse_reasoning_item(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
     let mut texts = Vec::new();
     for name in ["summary", "content"] {
         for part in fields.array(name)? {
             let mut part = part.fields()?;
             part.ignore(&["type"]);
-            texts.push(part.need_text("text")?);
-            part.leave_rest();
+            texts.push(part.require_text("text")?);
+            part.omit_rest();
         }
     }
     let signature = fields.text("encrypted_content")?;
-    if let Some(data) = signature.as_deref().and_then(|text| text.strip_prefix(REDACTED)) {
-        request.say(Role::Assistant, Part::Redacted(data.to_owned()));
+    if let Some(data) = signature.as_deref().and_then(|text| text.strip_prefix(REDACTED_PREFIX)) {
+        request.push_part(Role::Assistant, Part::Redacted(data.to_owned()));
     } else if signature.is_some() || !texts.is_empty() {
-        request.say(Role::Assistant, Part::Thinking { text: texts.join("\n\n"), signature });
+        request.push_part(Role::Assistant, Part::Thinking { text: texts.join("\n\n"), signature });
     }
     Ok(())
 }
 
-fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error> {
+fn parse_content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error> {
     match fields.value(name) {
         None => Ok(Vec::new()),
-        Some(value) if value.raw.starts_with('[') => value.elements()?.iter().map(part).collect(),
+        Some(value) if value.raw.starts_with('[') => value.elements()?.iter().map(parse_part).collect(),
         Some(value) => Ok(vec![Part::Text(value.content()?)]),
     }
 }
 
-fn part(part: &At<'_>) -> Result<Part, Error> {
+fn parse_part(part: &JsonNode<'_>) -> Result<Part, Error> {
     let mut fields = part.fields()?;
     // These fields are metadata from the provider's own cache, tools and sampling.
     fields.ignore(&["prompt_cache_breakpoint", "annotations", "logprobs"]);
-    let part = match fields.need_text("type")?.as_str() {
-        "input_text" | "output_text" | "text" => Part::Text(fields.need_carried("text")?),
-        "refusal" => Part::Refusal(fields.need_carried("refusal")?),
+    let part = match fields.require_text("type")?.as_str() {
+        "input_text" | "output_text" | "text" => Part::Text(fields.require_raw_text("text")?),
+        "refusal" => Part::Refusal(fields.require_raw_text("refusal")?),
         "input_image" => {
             // The image detail setting is specific to OpenAI.
             fields.ignore(&["detail"]);
-            let url = fields.text("image_url")?.ok_or_else(|| fields.refused("file_id"))?;
-            Part::Media(Media { kind: Kind::Image, source: Source::of_url(url), name: None })
+            let url = fields.text("image_url")?.ok_or_else(|| fields.unsupported_error("file_id"))?;
+            Part::Media(Media { kind: MediaKind::Image, source: Source::from_url(url), name: None })
         }
         "input_file" => {
             fields.ignore(&["detail"]);
             let name = fields.text("filename")?;
             let source = match (fields.text("file_data")?, fields.text("file_url")?) {
-                (Some(data), _) if data.starts_with("data:") => Source::of_url(data),
+                (Some(data), _) if data.starts_with("data:") => Source::from_url(data),
                 (Some(data), _) => Source::Inline { mime: "application/pdf".to_owned(), data },
                 (None, Some(url)) => Source::Url { url, mime: Some("application/pdf".to_owned()) },
-                (None, None) => return Err(fields.refused("file_id")),
+                (None, None) => return Err(fields.unsupported_error("file_id")),
             };
-            Part::Media(Media { kind: Kind::Document, source, name })
+            Part::Media(Media { kind: MediaKind::Document, source, name })
         }
-        _ => return Err(fields.refused("type")),
+        _ => return Err(fields.unsupported_error("type")),
     };
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(part)
 }
 
-fn choice(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
+fn parse_tool_choice(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
     let Some(value) = top.value("tool_choice") else { return Ok(()) };
     if let Some(word) = value.text() {
-        request.choice = Some(word_choice(&word).ok_or_else(|| refused(value.path()))?);
+        request.choice = Some(parse_choice_keyword(&word).ok_or_else(|| unsupported_error(value.path()))?);
         return Ok(());
     }
     let mut fields = value.fields()?;
-    request.choice = Some(match fields.need_text("type")?.as_str() {
-        "function" => Choice::Any(vec![fields.need_text("name")?]),
+    request.choice = Some(match fields.require_text("type")?.as_str() {
+        "function" => ToolChoice::Any(vec![fields.require_text("name")?]),
         "allowed_tools" => {
-            let is_required = fields.need_text("mode")? == "required";
-            let names = fields.array("tools")?.iter().map(allowed).collect::<Result<HashSet<_>, _>>()?;
+            let is_required = fields.require_text("mode")? == "required";
+            let names = fields.array("tools")?.iter().map(parse_allowed_tool).collect::<Result<HashSet<_>, _>>()?;
             request.tools.retain(|tool| names.contains(&tool.name));
-            if is_required { Choice::Any(Vec::new()) } else { Choice::Auto }
+            if is_required { ToolChoice::Any(Vec::new()) } else { ToolChoice::Auto }
         }
-        _ => return Err(fields.refused("type")),
+        _ => return Err(fields.unsupported_error("type")),
     });
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(())
 }
 
-fn allowed(tool: &At<'_>) -> Result<String, Error> {
+fn parse_allowed_tool(tool: &JsonNode<'_>) -> Result<String, Error> {
     let mut fields = tool.fields()?;
-    if fields.need_text("type")? != "function" {
-        return Err(fields.refused("type"));
+    if fields.require_text("type")? != "function" {
+        return Err(fields.unsupported_error("type"));
     }
-    let name = fields.need_text("name")?;
-    fields.leave_rest();
+    let name = fields.require_text("name")?;
+    fields.omit_rest();
     Ok(name)
 }
 
-fn text(request: &mut Request, mut fields: Fields<'_>) -> Result<(), Error> {
+fn parse_text_config(request: &mut Request, mut fields: Fields<'_>) -> Result<(), Error> {
     if let Some(mut format) = fields.object("format")? {
-        request.format = match format.need_text("type")?.as_str() {
+        request.format = match format.require_text("type")?.as_str() {
             "text" => Format::Text,
             "json_object" => Format::Json,
-            "json_schema" => schema_format(&mut format)?,
-            _ => return Err(format.refused("type")),
+            "json_schema" => parse_schema_format(&mut format)?,
+            _ => return Err(format.unsupported_error("type")),
         };
-        format.leave_rest();
+        format.omit_rest();
     }
     request.verbosity = fields.text("verbosity")?;
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(())
 }
 
-fn reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
+fn parse_reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
     let how = match fields.text("effort")?.as_deref() {
         None => Thinking::Free,
         Some("none") => Thinking::Off,
-        Some(word) => Thinking::Effort(Effort::of(word).ok_or_else(|| fields.refused("effort"))?),
+        Some(word) => Thinking::Effort(Effort::parse(word).ok_or_else(|| fields.unsupported_error("effort"))?),
     };
     let summaries = [fields.text("summary")?, fields.text("generate_summary")?];
     let is_shown = summaries.iter().any(Option::is_some).then_some(true);
     // `context` selects the earlier reasoning that OpenAI's own models see again.
     fields.ignore(&["context"]);
-    fields.leave_rest();
+    fields.omit_rest();
     Ok(Reasoning { how, is_shown })
 }

@@ -1,17 +1,17 @@
 //! Writes streaming and non-streaming OpenAI Responses output from format-independent events. Each block becomes a
 //! separate item, and each event has a sequence number.
 
-use super::read::{BETWEEN, REDACTED, TEXT};
-use crate::chat::{Answer, Block, BlockContent, Event, Failure, Stop, Usage};
+use super::read::{CUSTOM_TOOL_ARG, NAMESPACE_SEPARATOR, REDACTED_PREFIX};
+use crate::chat::{Block, BlockContent, Event, Failure, ModelResponse, StopReason, Usage};
 use crate::fields::{Fields, Members};
 use crate::json_writer::{Object, array_text, object_text};
-use crate::{Meta, sse};
+use crate::{ResponseMeta, sse};
 use serde::Deserialize;
 
 /// The state of a Responses stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    meta: Meta,
+    meta: ResponseMeta,
     /// The number of events written so far.
     sequence: u64,
     /// The completed items, which the final event repeats.
@@ -19,7 +19,7 @@ pub(crate) struct Writer {
     /// The total size of `items`, in bytes.
     items_bytes: usize,
     open: Option<BlockContent>,
-    stop: Option<Stop>,
+    stop: Option<StopReason>,
     usage: Option<Usage>,
     /// The complete response object, set when the stream ends.
     pub(crate) whole: Option<String>,
@@ -27,14 +27,14 @@ pub(crate) struct Writer {
 
 /// The status of an output item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum ItemStatus {
     Begun,
     Whole,
     /// The response ended before the item was complete.
     Cut,
 }
 
-impl Progress {
+impl ItemStatus {
     fn as_str(self) -> &'static str {
         match self {
             Self::Begun => "in_progress",
@@ -45,16 +45,16 @@ impl Progress {
 }
 
 impl Writer {
-    pub(crate) fn new(meta: Meta) -> Self {
+    pub(crate) fn new(meta: ResponseMeta) -> Self {
         Self { meta, sequence: 0, items: Vec::new(), items_bytes: 0, open: None, stop: None, usage: None, whole: None }
     }
 
     /// Writes `event` to `out` as Responses stream events.
-    pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
+    pub(crate) fn write_event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
-            Event::Start { .. } => self.begin(out),
-            Event::Open(block) => self.open(block, out),
-            Event::Delta(text) => self.delta(&text, out),
+            Event::Start { .. } => self.start(out),
+            Event::Open(block) => self.open_item(block, out),
+            Event::Delta(text) => self.write_delta(&text, out),
             Event::Signature(signature) => {
                 if let Some(said) = &mut self.open {
                     said.signature = Some(signature);
@@ -68,25 +68,25 @@ impl Writer {
 
     /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
-        self.begin(out);
-        let status = Status::of(self.stop.as_ref());
-        self.close(if status == Status::Completed { Progress::Whole } else { Progress::Cut }, out);
+        self.start(out);
+        let status = Status::from_stop(self.stop.as_ref());
+        self.close_item(if status == Status::Completed { ItemStatus::Whole } else { ItemStatus::Cut }, out);
         let response = self.response(status);
-        self.send(status.event(), |o| _ = o.raw("response", &response), out);
+        self.send(status.event_name(), |o| _ = o.raw("response", &response), out);
         self.whole = Some(response);
     }
 
     /// Writes the end of a failed stream.
     pub(crate) fn fail(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        self.begin(out);
+        self.start(out);
         let code = failure.code.as_deref().unwrap_or("server_error");
         let event = |o: &mut Object<'_>| {
             o.text("code", code).text("message", &failure.message).null("param");
-            o.object("error", |o| error(o, code, &failure.message));
+            o.object("error", |o| write_error(o, code, &failure.message));
         };
         self.send("error", event, out);
-        self.close(Progress::Cut, out);
-        let response = self.written("failed", |o| {
+        self.close_item(ItemStatus::Cut, out);
+        let response = self.response_json("failed", |o| {
             o.object("error", |o| _ = o.text("code", code).text("message", &failure.message))
                 .null("incomplete_details");
         });
@@ -94,11 +94,11 @@ impl Writer {
     }
 
     /// Returns the number of buffered bytes. The final event repeats the entire response, so all output is buffered.
-    pub(crate) fn held_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.items_bytes + self.open.as_ref().map_or(0, |said| said.text.len())
     }
 
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn start(&mut self, out: &mut Vec<u8>) {
         if self.sequence > 0 {
             return;
         }
@@ -107,20 +107,20 @@ impl Writer {
         self.send("response.in_progress", |o| _ = o.raw("response", &response), out);
     }
 
-    fn open(&mut self, block: Block, out: &mut Vec<u8>) {
-        self.begin(out);
-        self.close(Progress::Whole, out);
+    fn open_item(&mut self, block: Block, out: &mut Vec<u8>) {
+        self.start(out);
+        self.close_item(ItemStatus::Whole, out);
         let said = BlockContent { block, text: String::new(), signature: None };
-        let text = self.item_text(&said, Progress::Begun);
+        let text = self.item_text(&said, ItemStatus::Begun);
         let index = self.index();
-        self.send("response.output_item.added", |o| _ = o.whole("output_index", index).raw("item", &text), out);
+        self.send("response.output_item.added", |o| _ = o.integer("output_index", index).raw("item", &text), out);
         if let Some(event) = part_event(&said.block, "added") {
             self.send_part(event, &said.block, |o| _ = o.raw("part", &part_text(&said)), out);
         }
         self.open = Some(said);
     }
 
-    fn delta(&mut self, text: &str, out: &mut Vec<u8>) {
+    fn write_delta(&mut self, text: &str, out: &mut Vec<u8>) {
         let Some(mut said) = self.open.take() else { return };
         said.text.push_str(text);
         if let Some((name, _)) = text_event(&said.block).filter(|_| !self.meta.is_custom(&said.block)) {
@@ -136,11 +136,11 @@ impl Writer {
     }
 
     /// Closes the open item.
-    fn close(&mut self, progress: Progress, out: &mut Vec<u8>) {
+    fn close_item(&mut self, progress: ItemStatus, out: &mut Vec<u8>) {
         let Some(said) = self.open.take() else { return };
         if self.meta.is_custom(&said.block) {
             // The text input is wrapped in JSON arguments, which can be parsed only when they are complete.
-            let input = input(&said);
+            let input = custom_tool_input(&said);
             let name = "response.custom_tool_call_input";
             self.send_part(&format!("{name}.delta"), &said.block, |o| _ = o.text("delta", &input), out);
             self.send_part(&format!("{name}.done"), &said.block, |o| _ = o.text("input", &input), out);
@@ -163,7 +163,7 @@ impl Writer {
         }
         let item = self.item_text(&said, progress);
         let index = self.index();
-        self.send("response.output_item.done", |o| _ = o.whole("output_index", index).raw("item", &item), out);
+        self.send("response.output_item.done", |o| _ = o.integer("output_index", index).raw("item", &item), out);
         self.items_bytes += item.len();
         self.items.push(item);
     }
@@ -172,18 +172,18 @@ impl Writer {
         self.items.len() as u64
     }
 
-    fn item_text(&self, said: &BlockContent, progress: Progress) -> String {
-        object_text(|o| item(o, said, &self.meta, self.index(), progress))
+    fn item_text(&self, said: &BlockContent, progress: ItemStatus) -> String {
+        object_text(|o| write_item(o, said, &self.meta, self.index(), progress))
     }
 
     fn send_part(&mut self, event: &str, block: &Block, more: impl FnOnce(&mut Object<'_>), out: &mut Vec<u8>) {
         let index = self.index();
         let id = item_id(block, &self.meta.id, self.index());
         let members = |o: &mut Object<'_>| {
-            o.text("item_id", &id).whole("output_index", index);
+            o.text("item_id", &id).integer("output_index", index);
             match block {
-                Block::Text | Block::Refusal => _ = o.whole("content_index", 0),
-                Block::Thinking => _ = o.whole("summary_index", 0),
+                Block::Text | Block::Refusal => _ = o.integer("content_index", 0),
+                Block::Thinking => _ = o.integer("summary_index", 0),
                 Block::Redacted(_) | Block::Tool { .. } => {}
             }
             more(o);
@@ -195,18 +195,18 @@ impl Writer {
         let sequence = self.sequence;
         self.sequence += 1;
         let text = object_text(|o| {
-            o.text("type", event).whole("sequence_number", sequence);
+            o.text("type", event).integer("sequence_number", sequence);
             more(o);
         });
         sse::write(out, Some(event), &text);
     }
 
     fn response(&self, status: Status) -> String {
-        self.written(status.as_str(), |o| outcome(o, status))
+        self.response_json(status.as_str(), |o| write_outcome(o, status))
     }
 
-    fn written(&self, status: &str, outcome: impl FnOnce(&mut Object<'_>)) -> String {
-        object_text(|o| response(o, &self.meta, status, outcome, &self.items, self.usage.as_ref()))
+    fn response_json(&self, status: &str, outcome: impl FnOnce(&mut Object<'_>)) -> String {
+        object_text(|o| write_response(o, &self.meta, status, outcome, &self.items, self.usage.as_ref()))
     }
 }
 
@@ -224,11 +224,11 @@ enum Status {
 }
 
 impl Status {
-    fn of(stop: Option<&Stop>) -> Self {
+    fn from_stop(stop: Option<&StopReason>) -> Self {
         match stop {
-            Some(Stop::Length | Stop::Context) => Self::TooLong,
-            Some(Stop::Filter) => Self::Filtered,
-            Some(Stop::Malformed) => Self::Malformed,
+            Some(StopReason::Length | StopReason::Context) => Self::TooLong,
+            Some(StopReason::Filter) => Self::Filtered,
+            Some(StopReason::Malformed) => Self::Malformed,
             _ => Self::Completed,
         }
     }
@@ -242,7 +242,7 @@ impl Status {
         }
     }
 
-    fn event(self) -> &'static str {
+    fn event_name(self) -> &'static str {
         match self {
             Self::InProgress => "response.in_progress",
             Self::Completed => "response.completed",
@@ -252,7 +252,7 @@ impl Status {
     }
 }
 
-fn outcome(o: &mut Object<'_>, status: Status) {
+fn write_outcome(o: &mut Object<'_>, status: Status) {
     let reason = match status {
         Status::TooLong => Some("max_output_tokens"),
         Status::Filtered => Some("content_filter"),
@@ -271,27 +271,31 @@ fn outcome(o: &mut Object<'_>, status: Status) {
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
-    let status = Status::of(answer.stop.as_ref());
+pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
+    let status = Status::from_stop(answer.stop.as_ref());
     let last = answer.blocks.len().saturating_sub(1);
     let items = answer.blocks.iter().enumerate().map(|(index, said)| {
         let is_cut = status != Status::Completed && index == last;
-        object_text(|o| item(o, said, meta, index as u64, if is_cut { Progress::Cut } else { Progress::Whole }))
+        object_text(|o| {
+            write_item(o, said, meta, index as u64, if is_cut { ItemStatus::Cut } else { ItemStatus::Whole })
+        })
     });
     let items: Vec<String> = items.collect();
-    object_text(|o| response(o, meta, status.as_str(), |o| outcome(o, status), &items, answer.usage.as_ref()))
-        .into_bytes()
+    object_text(|o| {
+        write_response(o, meta, status.as_str(), |o| write_outcome(o, status), &items, answer.usage.as_ref())
+    })
+    .into_bytes()
 }
 
-fn response(
+fn write_response(
     o: &mut Object<'_>,
-    meta: &Meta,
+    meta: &ResponseMeta,
     status: &str,
     outcome: impl FnOnce(&mut Object<'_>),
     items: &[String],
     usage: Option<&Usage>,
 ) {
-    o.text("id", &format!("resp_{}", meta.id)).text("object", "response").whole("created_at", meta.created_s);
+    o.text("id", &format!("resp_{}", meta.id)).text("object", "response").integer("created_at", meta.created_s);
     o.text("status", status).flag("background", false);
     outcome(o);
     o.text("model", &meta.model).raw("output", &array_text(|array| items.iter().for_each(|item| array.raw(item))));
@@ -305,7 +309,7 @@ fn response(
 }
 
 /// The request fields that a response echoes, with their default values.
-const ECHO: [(&str, &str); 13] = [
+const ECHOED_FIELDS: [(&str, &str); 13] = [
     ("instructions", "null"),
     ("max_output_tokens", "null"),
     ("metadata", "{}"),
@@ -322,16 +326,16 @@ const ECHO: [(&str, &str); 13] = [
 ];
 
 /// Returns the request fields that the response echoes, as names and JSON values.
-pub fn echo(body: &[u8], previous: Option<&str>, is_kept: bool) -> Vec<(&'static str, String)> {
+pub fn echoed_fields(body: &[u8], previous: Option<&str>, is_kept: bool) -> Vec<(&'static str, String)> {
     let Members(members) = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
     let said = |name: &str| members.iter().rfind(|(other, raw)| other == name && *raw != "null").map(|(_, raw)| *raw);
-    let echo = ECHO.iter().map(|(name, usual)| (*name, said(name).unwrap_or(usual).to_owned()));
+    let echo = ECHOED_FIELDS.iter().map(|(name, usual)| (*name, said(name).unwrap_or(usual).to_owned()));
     let previous = previous.map_or_else(|| "null".to_owned(), crate::json_writer::quoted);
     echo.chain([("previous_response_id", previous), ("store", is_kept.to_string())]).collect()
 }
 
 /// Returns the names of a request's tool namespaces and the names of its custom tools.
-pub fn tools(body: &[u8]) -> (Vec<String>, Vec<String>) {
+pub fn tool_names(body: &[u8]) -> (Vec<String>, Vec<String>) {
     #[derive(Deserialize)]
     struct ToolsField {
         #[serde(default)]
@@ -357,13 +361,13 @@ fn item_id(block: &Block, id: &str, index: u64) -> String {
     format!("{kind}_{id}_{index}")
 }
 
-fn item(o: &mut Object<'_>, said: &BlockContent, meta: &Meta, index: u64, progress: Progress) {
+fn write_item(o: &mut Object<'_>, said: &BlockContent, meta: &ResponseMeta, index: u64, progress: ItemStatus) {
     o.text("id", &item_id(&said.block, &meta.id, index));
     match &said.block {
         Block::Text | Block::Refusal => {
             o.text("type", "message").text("status", progress.as_str()).text("role", "assistant");
             o.array("content", |content| {
-                if progress != Progress::Begun {
+                if progress != ItemStatus::Begun {
                     content.raw(&part_text(said));
                 }
             });
@@ -371,7 +375,7 @@ fn item(o: &mut Object<'_>, said: &BlockContent, meta: &Meta, index: u64, progre
         Block::Thinking => {
             o.text("type", "reasoning").text("status", progress.as_str());
             o.array("summary", |summary| {
-                if progress != Progress::Begun {
+                if progress != ItemStatus::Begun {
                     summary.raw(&part_text(said));
                 }
             });
@@ -381,24 +385,25 @@ fn item(o: &mut Object<'_>, said: &BlockContent, meta: &Meta, index: u64, progre
         }
         Block::Redacted(data) => {
             o.text("type", "reasoning").text("status", progress.as_str()).array("summary", |_| {});
-            o.text("encrypted_content", &format!("{REDACTED}{data}"));
+            o.text("encrypted_content", &format!("{REDACTED_PREFIX}{data}"));
         }
         Block::Tool { id, name } if meta.is_custom(&said.block) => {
             o.text("type", "custom_tool_call").text("status", progress.as_str()).text("call_id", id).text("name", name);
-            o.text("input", &if progress == Progress::Begun { String::new() } else { input(said) });
+            o.text("input", &if progress == ItemStatus::Begun { String::new() } else { custom_tool_input(said) });
         }
         Block::Tool { id, name } => {
             let spaces = meta.namespaces.iter();
-            let spaced =
-                spaces.filter_map(|space| Some((space, name.strip_prefix(space)?.strip_prefix(BETWEEN)?))).next();
+            let spaced = spaces
+                .filter_map(|space| Some((space, name.strip_prefix(space)?.strip_prefix(NAMESPACE_SEPARATOR)?)))
+                .next();
             o.text("type", "function_call").text("status", progress.as_str()).text("call_id", id);
             o.text("name", spaced.map_or(name, |(_, name)| name));
             if let Some((space, _)) = spaced {
                 o.text("namespace", space);
             }
-            o.text("arguments", if progress == Progress::Begun { "" } else { said.arguments() });
+            o.text("arguments", if progress == ItemStatus::Begun { "" } else { said.arguments() });
             if let Some(signature) = &said.signature {
-                crate::openai::reply::extra(o, signature);
+                crate::openai::reply::write_signature(o, signature);
             }
         }
     }
@@ -406,9 +411,9 @@ fn item(o: &mut Object<'_>, said: &BlockContent, meta: &Meta, index: u64, progre
 
 /// Returns the text input of a custom tool call. Falls back to the raw arguments if they are not an object that
 /// contains the input.
-fn input(said: &BlockContent) -> String {
-    let mut fields = Fields::of("", said.arguments()).ok();
-    fields.as_mut().and_then(|fields| fields.text(TEXT).ok()?).unwrap_or_else(|| said.text.clone())
+fn custom_tool_input(said: &BlockContent) -> String {
+    let mut fields = Fields::parse("", said.arguments()).ok();
+    fields.as_mut().and_then(|fields| fields.text(CUSTOM_TOOL_ARG).ok()?).unwrap_or_else(|| said.text.clone())
 }
 
 fn part_text(said: &BlockContent) -> String {
@@ -443,7 +448,7 @@ fn text_event(block: &Block) -> Option<(&'static str, &'static str)> {
     }
 }
 
-fn error(o: &mut Object<'_>, code: &str, message: &str) {
+fn write_error(o: &mut Object<'_>, code: &str, message: &str) {
     o.text("type", code).text("code", code).text("message", message).null("param");
 }
 
@@ -451,19 +456,19 @@ fn error(o: &mut Object<'_>, code: &str, message: &str) {
 pub fn error_event(failure: &Failure, sequence: u64) -> String {
     let code = failure.code.as_deref().unwrap_or("server_error");
     let text = object_text(|o| {
-        o.text("type", "error").whole("sequence_number", sequence);
+        o.text("type", "error").integer("sequence_number", sequence);
         o.text("code", code).text("message", &failure.message).null("param");
-        o.object("error", |o| error(o, code, &failure.message));
+        o.object("error", |o| write_error(o, code, &failure.message));
     });
     format!("event: error\ndata: {text}\n\n")
 }
 
 fn write_usage(o: &mut Object<'_>, usage: &Usage) {
-    o.whole("input_tokens", usage.prompt);
+    o.integer("input_tokens", usage.prompt);
     o.object("input_tokens_details", |o| {
-        o.whole("cached_tokens", usage.cached).whole("cache_write_tokens", usage.cache_written);
+        o.integer("cached_tokens", usage.cached).integer("cache_write_tokens", usage.cache_written);
     });
-    o.whole("output_tokens", usage.completion);
-    o.object("output_tokens_details", |o| _ = o.whole("reasoning_tokens", usage.reasoning));
-    o.whole("total_tokens", usage.total());
+    o.integer("output_tokens", usage.completion);
+    o.object("output_tokens_details", |o| _ = o.integer("reasoning_tokens", usage.reasoning));
+    o.integer("total_tokens", usage.total());
 }

@@ -14,7 +14,7 @@ const STREAM_ID_BYTES_MAX: usize = 1_024;
 
 /// A parsed `response.create` event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Create {
+pub struct CreateEvent {
     /// The `stream_id`, which is repeated in every event of the response.
     pub lane: Option<String>,
     /// The requested model.
@@ -29,14 +29,14 @@ pub struct Create {
     pub body: String,
 }
 
-impl Create {
+impl CreateEvent {
     /// Parses a client event.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the event is not valid JSON or is not a valid `response.create` event.
     pub fn read(event: &[u8]) -> Result<Self, Error> {
         let text = from_utf8(event).map_err(|_| Error::invalid("type", "Each event must be UTF-8 encoded JSON."))?;
-        let Members(members) = serde_json::from_str(text).map_err(|cause| crate::not_json(&cause))?;
+        let Members(members) = serde_json::from_str(text).map_err(|cause| crate::invalid_json_error(&cause))?;
         let raw = |wanted: &str| members.iter().rfind(|(name, _)| name == wanted).map(|(_, raw)| *raw);
         let word = |name: &str| serde_json::from_str::<String>(raw(name)?).ok();
         if word("type").as_deref() != Some("response.create") {
@@ -55,7 +55,7 @@ impl Create {
             members.iter().filter(|(name, _)| !is_of_socket(name)).for_each(|(name, raw)| _ = o.raw(name, raw));
             o.flag("stream", true);
         });
-        let super::Wishes { store, previous } = super::wishes(body.as_bytes())?;
+        let super::StateOptions { store, previous } = super::parse_state_options(body.as_bytes())?;
         let model = word("model").unwrap_or_default();
         let generates = raw("generate") != Some("false");
         Ok(Self { lane, model, previous, store, generates, body })
@@ -66,9 +66,9 @@ impl Create {
     ///
     /// # Errors
     /// Returns an error if the request's input is malformed.
-    pub fn go_on_from(&mut self, items: &[u8], kept: Option<String>) -> Result<(), Error> {
+    pub fn prepend_history(&mut self, items: &[u8], kept: Option<String>) -> Result<(), Error> {
         let before = items::split(from_utf8(items).unwrap_or("[]"))?;
-        self.body = items::continued(self.body.as_bytes(), &before)?;
+        self.body = items::prepend_history(self.body.as_bytes(), &before)?;
         if let Some(kept) = &kept {
             self.body.insert_str(1, &format!("\"previous_response_id\":{},", quoted(kept)));
         }
@@ -79,15 +79,15 @@ impl Create {
 
 /// Returns the items of a request and its response as one JSON array.
 pub fn conversation(request: &[u8], output: &[String]) -> Option<String> {
-    let whole = items::continued(request, &[]).ok()?;
-    let mut all = items::split(Fields::of("", &whole).ok()?.take("input")?).ok()?;
+    let whole = items::prepend_history(request, &[]).ok()?;
+    let mut all = items::split(Fields::parse("", &whole).ok()?.take("input")?).ok()?;
     all.extend_from_slice(output);
-    Some(items::joined(&all))
+    Some(items::join(&all))
 }
 
 /// The effect of a stream event on the connection's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub enum EventEffect {
     /// An output item is complete.
     Item(String),
     /// The response is complete. Contains the response ID and any output items that the event repeats.
@@ -99,24 +99,24 @@ pub enum Meaning {
 }
 
 /// Classifies a stream event.
-pub fn meaning(event: &str) -> Meaning {
+pub fn classify_event(event: &str) -> EventEffect {
     let read = || {
-        let mut top = Fields::of("", event).ok()?;
+        let mut top = Fields::parse("", event).ok()?;
         Some(match top.take("type")? {
-            "\"response.output_item.done\"" => Meaning::Item(top.take("item")?.to_owned()),
+            "\"response.output_item.done\"" => EventEffect::Item(top.take("item")?.to_owned()),
             "\"response.completed\"" | "\"response.incomplete\"" => {
                 let response = top.take("response")?;
-                Meaning::End(items::id(response)?, items::of_response(response).unwrap_or_default())
+                EventEffect::End(items::id(response)?, items::from_response(response).unwrap_or_default())
             }
-            "\"error\"" if top.take("status").is_none() => Meaning::Error,
-            _ => Meaning::Other,
+            "\"error\"" if top.take("status").is_none() => EventEffect::Error,
+            _ => EventEffect::Other,
         })
     };
-    read().unwrap_or(Meaning::Other)
+    read().unwrap_or(EventEffect::Other)
 }
 
 /// Adds the `stream_id` to an event if `lane` is set.
-pub fn in_lane(mut event: String, lane: Option<&str>) -> String {
+pub fn with_stream_id(mut event: String, lane: Option<&str>) -> String {
     if let Some(lane) = lane {
         event.insert_str(1, &format!("\"stream_id\":{},", quoted(lane)));
     }
@@ -124,11 +124,11 @@ pub fn in_lane(mut event: String, lane: Option<&str>) -> String {
 }
 
 /// Returns the stream events for a response that does not call a model.
-pub fn without_output(id: &str, model: &str, created_s: u64) -> [String; 2] {
+pub fn empty_response_events(id: &str, model: &str, created_s: u64) -> [String; 2] {
     [(0, "response.created", "in_progress"), (1, "response.completed", "completed")].map(|(number, name, status)| {
         object_text(|o| {
-            o.text("type", name).whole("sequence_number", number).object("response", |o| {
-                o.text("id", id).text("object", "response").whole("created_at", created_s).text("model", model);
+            o.text("type", name).integer("sequence_number", number).object("response", |o| {
+                o.text("id", id).text("object", "response").integer("created_at", created_s).text("model", model);
                 o.text("status", status).raw("output", "[]").raw("tools", "[]").text("tool_choice", "auto");
                 o.flag("parallel_tool_calls", true).flag("store", false).null("usage");
             });

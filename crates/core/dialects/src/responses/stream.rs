@@ -1,9 +1,9 @@
 //! Parses streaming and non-streaming OpenAI Responses output into format-independent events.
 
-use super::read::REDACTED;
+use super::read::REDACTED_PREFIX;
 use super::usage::{Counts, HostedTools, ToolUsage};
-use crate::chat::{Block, Event, Failure, Stop, ToolKind, Usage};
-use crate::json::{self, soft};
+use crate::chat::{Block, Event, Failure, StopReason, ToolKind, Usage};
+use crate::json::{self, lenient};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 pub(crate) struct Reader {
     began: bool,
     /// The output index and type of the open block.
-    open: Option<(u64, Kind)>,
+    open: Option<(u64, BlockKind)>,
     /// The index of the most recent part of the open reasoning block.
     part: u64,
     /// Whether the open block has any content yet.
@@ -27,7 +27,7 @@ pub(crate) struct Reader {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum BlockKind {
     Text,
     Refusal,
     Thinking,
@@ -35,7 +35,7 @@ enum Kind {
 }
 
 #[derive(Deserialize)]
-struct Step<'a> {
+struct StreamEvent<'a> {
     #[serde(default)]
     r#type: String,
     #[serde(default)]
@@ -54,53 +54,53 @@ struct Step<'a> {
 
 #[derive(Deserialize)]
 struct Response<'a> {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     model: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     status: Option<String>,
     #[serde(borrow, default)]
     output: Vec<&'a RawValue>,
-    #[serde(default, deserialize_with = "soft")]
-    incomplete_details: Option<Details>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
+    incomplete_details: Option<IncompleteDetails>,
+    #[serde(default, deserialize_with = "lenient")]
     usage: Option<Counts>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     tool_usage: Option<ToolUsage>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     service_tier: Option<String>,
     error: Option<ErrorDetails>,
 }
 
 #[derive(Deserialize)]
-struct Details {
-    #[serde(default, deserialize_with = "soft")]
+struct IncompleteDetails {
+    #[serde(default, deserialize_with = "lenient")]
     reason: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
 struct ErrorDetails {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     code: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     message: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct Item {
     r#type: String,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     call_id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     name: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     arguments: Option<String>,
     #[serde(default)]
     content: Option<Vec<Part>>,
     #[serde(default)]
     summary: Option<Vec<Part>>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     encrypted_content: Option<String>,
     #[serde(default, deserialize_with = "crate::json::small_tree")]
     extra_content: Option<serde_json::Value>,
@@ -110,9 +110,9 @@ struct Item {
 struct Part {
     #[serde(default)]
     r#type: String,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     text: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     refusal: Option<String>,
 }
 
@@ -121,20 +121,20 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
-    pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let response: Response<'_> = json::read(body, &mut repaired).ok_or("cannot be read")?;
         if response.status.as_deref() == Some("failed") || (response.status.is_none() && response.error.is_some()) {
-            out.push(Event::Failed(failure(response.error.unwrap_or_default())));
+            out.push(Event::Failed(to_failure(response.error.unwrap_or_default())));
             return Ok(());
         }
         out.push(Event::Start { id: response.id.clone(), model: response.model.clone() });
         for (index, raw) in response.output.iter().enumerate() {
-            self.note_hosted(raw);
+            self.record_hosted_call(raw);
             let item = serde_json::from_str(raw.get()).map_err(|_| "cannot be read")?;
-            self.whole_item(index as u64, item, out)?;
+            self.handle_item_done(index as u64, item, out)?;
         }
-        self.ended(&response, out);
+        self.emit_stop(&response, out);
         self.whole = Some(body.to_owned());
         Ok(())
     }
@@ -143,69 +143,69 @@ impl Reader {
     ///
     /// # Errors
     /// Returns a description of the problem if the data is malformed.
-    pub(crate) fn event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
             out.push(Event::Done);
             return Ok(());
         }
         let mut repaired = String::new();
-        let step: Step<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
+        let step: StreamEvent<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         self.sequence = step.sequence_number;
         let index = step.output_index;
         match step.r#type.as_str() {
-            "response.created" | "response.in_progress" | "response.queued" => self.begin(step.response, out)?,
-            "response.output_item.added" => self.added(index, &item(step.item)?, out)?,
-            "response.output_text.delta" => self.delta(index, Kind::Text, &step, out)?,
-            "response.refusal.delta" => self.delta(index, Kind::Refusal, &step, out)?,
+            "response.created" | "response.in_progress" | "response.queued" => self.start(step.response, out)?,
+            "response.output_item.added" => self.handle_item_added(index, &parse_item(step.item)?, out)?,
+            "response.output_text.delta" => self.handle_delta(index, BlockKind::Text, &step, out)?,
+            "response.refusal.delta" => self.handle_delta(index, BlockKind::Refusal, &step, out)?,
             "response.reasoning_summary_text.delta" | "response.reasoning_text.delta" => {
-                self.delta(index, Kind::Thinking, &step, out)?;
+                self.handle_delta(index, BlockKind::Thinking, &step, out)?;
             }
-            "response.function_call_arguments.delta" => self.delta(index, Kind::Tool, &step, out)?,
+            "response.function_call_arguments.delta" => self.handle_delta(index, BlockKind::Tool, &step, out)?,
             "response.output_item.done" => {
-                step.item.into_iter().for_each(|raw| self.note_hosted(raw));
-                self.whole_item(index, item(step.item)?, out)?;
+                step.item.into_iter().for_each(|raw| self.record_hosted_call(raw));
+                self.handle_item_done(index, parse_item(step.item)?, out)?;
             }
             "response.completed" | "response.incomplete" | "response.failed" => self.finish(step.response, out)?,
-            "error" => out.push(Event::Failed(super::super::openai::stream::failure(0, &enveloped(data)))),
+            "error" => out.push(Event::Failed(super::super::openai::stream::parse_error(0, &wrap_error(data)))),
             // Ignore the steps of provider-run tools and future event types.
             _ => {}
         }
         Ok(())
     }
 
-    fn note_hosted(&mut self, raw: &RawValue) {
-        self.hosted.note(serde_json::from_str(raw.get()).unwrap_or_default());
+    fn record_hosted_call(&mut self, raw: &RawValue) {
+        self.hosted.record(serde_json::from_str(raw.get()).unwrap_or_default());
     }
 
-    fn begin(&mut self, response: Option<&RawValue>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn start(&mut self, response: Option<&RawValue>, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if !std::mem::replace(&mut self.began, true) {
-            let response: Response<'_> = parsed(response)?;
+            let response: Response<'_> = parse_response_object(response)?;
             out.push(Event::Start { id: response.id, model: response.model });
         }
         Ok(())
     }
 
     fn finish(&mut self, response: Option<&RawValue>, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let read: Response<'_> = parsed(response)?;
+        let read: Response<'_> = parse_response_object(response)?;
         if read.status.as_deref() == Some("failed") {
             out.extend(self.usage(&read).map(Event::Usage));
-            out.push(Event::Failed(failure(read.error.unwrap_or_default())));
+            out.push(Event::Failed(to_failure(read.error.unwrap_or_default())));
             return Ok(());
         }
-        self.ended(&read, out);
+        self.emit_stop(&read, out);
         self.whole = response.map(|raw| raw.get().to_owned());
         out.push(Event::Done);
         Ok(())
     }
 
-    fn ended(&mut self, response: &Response<'_>, out: &mut Vec<Event>) {
+    fn emit_stop(&mut self, response: &Response<'_>, out: &mut Vec<Event>) {
         let reason = response.incomplete_details.as_ref().and_then(|details| details.reason.as_deref());
         out.push(Event::Stop(match (response.status.as_deref(), reason) {
-            (Some("incomplete"), Some("content_filter")) => Stop::Filter,
-            (Some("incomplete"), _) => Stop::Length,
-            _ if self.has_tools => Stop::Tool,
-            _ if self.has_refused => Stop::Refusal,
-            _ => Stop::End,
+            (Some("incomplete"), Some("content_filter")) => StopReason::Filter,
+            (Some("incomplete"), _) => StopReason::Length,
+            _ if self.has_tools => StopReason::Tool,
+            _ if self.has_refused => StopReason::Refusal,
+            _ => StopReason::End,
         }));
         out.extend(self.usage(response).map(Event::Usage));
     }
@@ -214,7 +214,7 @@ impl Reader {
         self.hosted.usage(response.usage, response.tool_usage, response.service_tier.as_deref())
     }
 
-    fn added(&mut self, index: u64, item: &Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn handle_item_added(&mut self, index: u64, item: &Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
         self.open = None;
         match item.r#type.as_str() {
             "function_call" => self.open_call(index, item, out)?,
@@ -232,28 +232,34 @@ impl Reader {
             return Err("contains a tool call without a name");
         };
         self.has_tools = true;
-        self.open_block(index, Kind::Tool, Block::Tool { id: id.clone(), name: name.clone() }, out);
+        self.open_block(index, BlockKind::Tool, Block::Tool { id: id.clone(), name: name.clone() }, out);
         Ok(())
     }
 
-    fn open_block(&mut self, index: u64, kind: Kind, block: Block, out: &mut Vec<Event>) {
+    fn open_block(&mut self, index: u64, kind: BlockKind, block: Block, out: &mut Vec<Event>) {
         self.open = Some((index, kind));
         self.part = 0;
         self.has_text = false;
-        self.has_refused |= kind == Kind::Refusal;
+        self.has_refused |= kind == BlockKind::Refusal;
         out.push(Event::Open(block));
     }
 
-    fn delta(&mut self, index: u64, kind: Kind, step: &Step<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn handle_delta(
+        &mut self,
+        index: u64,
+        kind: BlockKind,
+        step: &StreamEvent<'_>,
+        out: &mut Vec<Event>,
+    ) -> Result<(), &'static str> {
         let text = step.delta.map_or(Ok(String::new()), |raw| serde_json::from_str(raw.get()));
-        self.text(index, kind, step.summary_index, &text.map_err(|_| "cannot be read")?, out)
+        self.push_text(index, kind, step.summary_index, &text.map_err(|_| "cannot be read")?, out)
     }
 
     /// Appends text to a block, opening the block first if necessary.
-    fn text(
+    fn push_text(
         &mut self,
         index: u64,
-        kind: Kind,
+        kind: BlockKind,
         part: u64,
         text: &str,
         out: &mut Vec<Event>,
@@ -262,13 +268,13 @@ impl Reader {
             return Ok(());
         }
         if self.open != Some((index, kind)) {
-            if self.open.is_some_and(|(open, _)| open > index) || kind == Kind::Tool {
+            if self.open.is_some_and(|(open, _)| open > index) || kind == BlockKind::Tool {
                 return Err("contains output items in an inconsistent order");
             }
             let block = match kind {
-                Kind::Refusal => Block::Refusal,
-                Kind::Thinking => Block::Thinking,
-                Kind::Text | Kind::Tool => Block::Text,
+                BlockKind::Refusal => Block::Refusal,
+                BlockKind::Thinking => Block::Thinking,
+                BlockKind::Text | BlockKind::Tool => Block::Text,
             };
             self.open_block(index, kind, block, out);
         }
@@ -282,7 +288,7 @@ impl Reader {
     }
 
     /// Handles a completed item and emits any content that did not arrive as deltas.
-    fn whole_item(&mut self, index: u64, item: Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn handle_item_done(&mut self, index: u64, item: Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let is_open = self.open.is_some_and(|(open, _)| open == index);
         let is_written = is_open && self.has_text;
         match item.r#type.as_str() {
@@ -291,7 +297,7 @@ impl Reader {
                     self.open_call(index, &item, out)?;
                 }
                 if !is_written {
-                    self.text(index, Kind::Tool, 0, item.arguments.as_deref().unwrap_or_default(), out)?;
+                    self.push_text(index, BlockKind::Tool, 0, item.arguments.as_deref().unwrap_or_default(), out)?;
                 }
                 let signature =
                     item.extra_content.as_ref().and_then(|extra| extra["google"]["thought_signature"].as_str());
@@ -300,49 +306,61 @@ impl Reader {
             "message" if !is_written => {
                 for part in item.content.into_iter().flatten() {
                     let (kind, text) = match part.refusal {
-                        Some(text) => (Kind::Refusal, Some(text)),
-                        None if part.r#type == "refusal" => (Kind::Refusal, None),
-                        None => (Kind::Text, part.text),
+                        Some(text) => (BlockKind::Refusal, Some(text)),
+                        None if part.r#type == "refusal" => (BlockKind::Refusal, None),
+                        None => (BlockKind::Text, part.text),
                     };
-                    self.text(index, kind, 0, text.as_deref().unwrap_or_default(), out)?;
+                    self.push_text(index, kind, 0, text.as_deref().unwrap_or_default(), out)?;
                 }
             }
-            "reasoning" => self.thoughts(index, is_written, item, out)?,
+            "reasoning" => self.handle_reasoning(index, is_written, item, out)?,
             _ => {}
         }
         self.open = None;
         Ok(())
     }
 
-    fn thoughts(&mut self, index: u64, is_written: bool, item: Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn handle_reasoning(
+        &mut self,
+        index: u64,
+        is_written: bool,
+        item: Item,
+        out: &mut Vec<Event>,
+    ) -> Result<(), &'static str> {
         if !is_written {
             let parts = item.summary.into_iter().chain(item.content).flatten().enumerate();
             for (place, part) in parts {
-                self.text(index, Kind::Thinking, place as u64, part.text.as_deref().unwrap_or_default(), out)?;
+                self.push_text(
+                    index,
+                    BlockKind::Thinking,
+                    place as u64,
+                    part.text.as_deref().unwrap_or_default(),
+                    out,
+                )?;
             }
         }
         let Some(signature) = item.encrypted_content.filter(|text| !text.is_empty()) else { return Ok(()) };
-        if let Some(data) = signature.strip_prefix(REDACTED) {
+        if let Some(data) = signature.strip_prefix(REDACTED_PREFIX) {
             out.push(Event::Open(Block::Redacted(data.to_owned())));
             return Ok(());
         }
-        if self.open != Some((index, Kind::Thinking)) {
-            self.open_block(index, Kind::Thinking, Block::Thinking, out);
+        if self.open != Some((index, BlockKind::Thinking)) {
+            self.open_block(index, BlockKind::Thinking, Block::Thinking, out);
         }
         out.push(Event::Signature(signature));
         Ok(())
     }
 }
 
-fn item(raw: Option<&RawValue>) -> Result<Item, &'static str> {
+fn parse_item(raw: Option<&RawValue>) -> Result<Item, &'static str> {
     serde_json::from_str(raw.ok_or("contains an empty output item")?.get()).map_err(|_| "cannot be read")
 }
 
-fn parsed(raw: Option<&RawValue>) -> Result<Response<'_>, &'static str> {
+fn parse_response_object(raw: Option<&RawValue>) -> Result<Response<'_>, &'static str> {
     serde_json::from_str(raw.ok_or("is missing the `response` object")?.get()).map_err(|_| "cannot be read")
 }
 
-fn failure(error: ErrorDetails) -> Failure {
+fn to_failure(error: ErrorDetails) -> Failure {
     let status = match error.code.as_deref() {
         Some("rate_limit_exceeded" | "insufficient_quota") => 429,
         Some("invalid_prompt") => 400,
@@ -352,8 +370,8 @@ fn failure(error: ErrorDetails) -> Failure {
 }
 
 /// Wraps an error event in the standard `error` object, unless the event already has one.
-fn enveloped(data: &str) -> String {
-    if crate::shape::tree(data).is_some_and(|event| event["error"].is_object()) {
+fn wrap_error(data: &str) -> String {
+    if crate::shape::parse_tree(data).is_some_and(|event| event["error"].is_object()) {
         return data.to_owned();
     }
     format!(r#"{{"error":{data}}}"#)

@@ -1,87 +1,87 @@
 //! Parses the usage of an OpenAI Responses API response, including provider-run tools. Source: developers.openai.com,
 //! Responses API reference.
 
-use crate::chat::{Extras, MediaTokens, SubCall, ToolKind, Usage, model_name};
-use crate::json::soft;
-use crate::openai::usage::beside;
+use crate::chat::{BillingExtras, MediaTokens, SubCall, ToolKind, Usage, model_name};
+use crate::json::lenient;
+use crate::openai::usage::extra_reasoning_tokens;
 use serde::Deserialize;
 
 #[derive(Clone, Copy, Deserialize)]
 pub(super) struct Counts {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     input_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     output_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     total_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
-    input_tokens_details: Option<InDetails>,
-    #[serde(default, deserialize_with = "soft")]
-    output_tokens_details: Option<OutDetails>,
+    #[serde(default, deserialize_with = "lenient")]
+    input_tokens_details: Option<InputDetails>,
+    #[serde(default, deserialize_with = "lenient")]
+    output_tokens_details: Option<OutputDetails>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
-struct InDetails {
-    #[serde(default, deserialize_with = "soft")]
+struct InputDetails {
+    #[serde(default, deserialize_with = "lenient")]
     cached_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cache_write_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cache_write_tokens_details: Option<CacheWrites>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     audio_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     image_tokens: Option<u64>,
 }
 
 /// The tokens written to the cache, broken down by cache lifetime.
 #[derive(Clone, Copy, Default, Deserialize)]
 struct CacheWrites {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     ttl_12h_tokens: Option<u64>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
-struct OutDetails {
-    #[serde(default, deserialize_with = "soft")]
+struct OutputDetails {
+    #[serde(default, deserialize_with = "lenient")]
     reasoning_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     audio_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     image_tokens: Option<u64>,
 }
 
 /// The usage of provider-run tools, if the provider reports it.
 #[derive(Clone, Copy, Default, Deserialize)]
 pub(super) struct ToolUsage {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     image_gen: Option<ImageTokens>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     web_search: Option<Searches>,
 }
 
 /// The sum over all calls of the image generation tool.
 #[derive(Clone, Copy, Deserialize)]
 struct ImageTokens {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     input_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     output_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     total_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cached_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
-    input_tokens_details: Option<InDetails>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
+    input_tokens_details: Option<InputDetails>,
+    #[serde(default, deserialize_with = "lenient")]
     cached_tokens_details: Option<CachedImageTokens>,
-    #[serde(default, deserialize_with = "soft")]
-    output_tokens_details: Option<OutDetails>,
+    #[serde(default, deserialize_with = "lenient")]
+    output_tokens_details: Option<OutputDetails>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
 struct CachedImageTokens {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     cached_image_tokens: Option<u64>,
 }
 
@@ -101,18 +101,18 @@ impl ImageTokens {
 /// The usage of the text model that wrote an SVG image.
 #[derive(Deserialize)]
 struct SvgUsage {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     model: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     input_tokens: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     output_tokens: Option<u64>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
 struct Searches {
     /// The number of billed searches.
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     num_requests: Option<u32>,
 }
 
@@ -121,15 +121,15 @@ struct Searches {
 pub(super) struct HostedCall {
     #[serde(default)]
     r#type: String,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     action: Option<Action>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     container_id: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     environment: Option<Environment>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     status: Option<String>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     svg_usage: Option<SvgUsage>,
 }
 
@@ -142,14 +142,14 @@ struct Action {
 /// The environment in which a shell command ran. A client-side shell has no container.
 #[derive(Deserialize)]
 struct Environment {
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     container_id: Option<String>,
 }
 
 /// The calls to provider-run tools seen in a response.
 #[derive(Debug, Default)]
 pub(super) struct HostedTools {
-    extras: Extras,
+    extras: BillingExtras,
     containers: Vec<String>,
     /// The calls to the models that generated SVG images.
     svg_authors: Usage,
@@ -157,7 +157,7 @@ pub(super) struct HostedTools {
 
 impl HostedTools {
     /// Records a completed output item.
-    pub(super) fn note(&mut self, call: HostedCall) {
+    pub(super) fn record(&mut self, call: HostedCall) {
         let hosted = &mut self.extras.hosted;
         match call.r#type.as_str() {
             // Only searches are billed. Opening a page from the results is free.
@@ -205,12 +205,12 @@ impl HostedTools {
         if let Some(billed) = tools.web_search.and_then(|searches| searches.num_requests) {
             extras.hosted.web_searches = billed;
         }
-        class.into_iter().for_each(|word| extras.served_as(word));
+        class.into_iter().for_each(|word| extras.set_tier(word));
         let prompt = counts.input_tokens?;
         let completion = counts.output_tokens.unwrap_or(0);
         let reasoning = output.reasoning_tokens.unwrap_or(0);
-        let thought_beside = beside(prompt, completion, counts.total_tokens.unwrap_or(0), reasoning);
-        let mut usage = extras.with(Usage {
+        let thought_beside = extra_reasoning_tokens(prompt, completion, counts.total_tokens.unwrap_or(0), reasoning);
+        let mut usage = extras.with_tokens(Usage {
             prompt,
             completion: completion + thought_beside,
             cached: input.cached_tokens.unwrap_or(0),

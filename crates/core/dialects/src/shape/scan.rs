@@ -70,7 +70,7 @@ pub(super) fn scan(input: Input, text: &[u8]) -> Result<Shape, Excess> {
                 if rest.first() == Some(&b':') {
                     name = &text[at..end];
                 } else {
-                    scan.value(false)?;
+                    scan.count_value(false)?;
                 }
                 at = text.len() - rest.len();
             }
@@ -86,7 +86,7 @@ pub(super) fn scan(input: Input, text: &[u8]) -> Result<Shape, Excess> {
                 {
                     at += 1;
                 }
-                scan.value(byte.is_ascii_digit() && at - start <= TOKEN_ID_DIGITS)?;
+                scan.count_value(byte.is_ascii_digit() && at - start <= TOKEN_ID_DIGITS)?;
             }
         }
     }
@@ -101,7 +101,7 @@ fn string_end(text: &[u8], mut at: usize) -> usize {
         if text[at] == b'"' {
             return at;
         }
-        if is_valid && let Some(length) = json_string::end(&text[at..]) {
+        if is_valid && let Some(length) = json_string::find_end(&text[at..]) {
             return at + length;
         }
         // A parser that reads the text lossily may accept this string, so the values after it still count.
@@ -119,7 +119,7 @@ impl Scan {
     }
 
     /// Counts a value in the innermost level.
-    fn value(&mut self, may_be_token_id: bool) -> Result<(), Excess> {
+    fn count_value(&mut self, may_be_token_id: bool) -> Result<(), Excess> {
         if let Some(level) = self.levels.get_mut(self.depth) {
             let list = level.list;
             if level.takes_token_ids && *level.has_token_ids.get_or_insert(may_be_token_id) && may_be_token_id {
@@ -133,13 +133,13 @@ impl Scan {
     }
 
     fn open(&mut self, is_array: bool, name: &[u8]) -> Result<(), Excess> {
-        self.value(false)?;
+        self.count_value(false)?;
         self.add(Item::Containers, None)?;
         self.depth += 1;
         if self.depth > LISTS_DEPTH {
             return Ok(());
         }
-        let list = is_array.then(|| self.list(name)).flatten();
+        let list = is_array.then(|| self.classify_list(name)).flatten();
         let takes_token_ids = match self.depth {
             2 => self.input == Input::Texts && matches!(list, Some((_, "input" | "prompt" | "tokens"))),
             3 => is_array && self.levels[2].takes_token_ids,
@@ -150,7 +150,7 @@ impl Scan {
     }
 
     /// Returns what the elements of the array with this name count as.
-    fn list(&self, name: &[u8]) -> Option<(Item, &'static str)> {
+    fn classify_list(&self, name: &[u8]) -> Option<(Item, &'static str)> {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return None;
         }

@@ -57,7 +57,7 @@ fn values_after_an_invalid_string_are_counted() {
 fn responses_and_trees_have_limits() {
     assert!(!is_acceptable_response(&vec![b'['; 2_000_001]));
     assert!(is_acceptable_response(&[b"RIFF".to_vec(), vec![b'['; 2_000_001]].concat()));
-    assert!(tree(&with("[@]", "0", 99_999)).is_some() && tree(&with("[@]", "0", 100_000)).is_none());
+    assert!(parse_tree(&with("[@]", "0", 99_999)).is_some() && parse_tree(&with("[@]", "0", 100_000)).is_none());
 }
 
 fn values(value: &Value) -> usize {

@@ -54,7 +54,7 @@ pub(super) struct Frame {
 
 impl Outline {
     /// Builds the outline of `body`. If `is_data` is set, the entire body is treated as application data.
-    pub(super) fn of(body: &str, is_data: bool) -> Self {
+    pub(super) fn build(body: &str, is_data: bool) -> Self {
         let bytes = body.as_bytes();
         let mut outline = Self { tokens: Vec::new(), frames: vec![Frame { is_data, ..Frame::default() }] };
         let mut here = 0;
@@ -70,7 +70,7 @@ impl Outline {
                         .map(|skipped| bytes[end + skipped]);
                     let is_name = outline.frames[here].is_object && name.is_none() && after == Some(b':');
                     let value = if is_name { Value::Name } else { Value::Text };
-                    outline.token(body, at..end, value, here, &name);
+                    outline.push_token(body, at..end, value, here, &name);
                     name = is_name.then_some(at..end);
                     at = end;
                     continue;
@@ -93,7 +93,7 @@ impl Outline {
                     // Short integers and fractions cannot identify anyone, and embeddings contain thousands of them.
                     let is_whole = bytes[at..end].iter().all(|byte| byte.is_ascii_digit() || *byte == b'-');
                     if is_whole && end - at >= DIGITS_MIN {
-                        outline.token(body, at..end, Value::Number, here, &name);
+                        outline.push_token(body, at..end, Value::Number, here, &name);
                     }
                     at = end;
                     continue;
@@ -109,7 +109,7 @@ impl Outline {
         outline
     }
 
-    fn token(&mut self, body: &str, at: Range<usize>, value: Value, frame: usize, name: &Option<Range<usize>>) {
+    fn push_token(&mut self, body: &str, at: Range<usize>, value: Value, frame: usize, name: &Option<Range<usize>>) {
         let here = &mut self.frames[frame];
         if let (Value::Text, true, Some(name)) = (value, here.is_object, name) {
             match &body[name.clone()] {

@@ -1,7 +1,7 @@
 //! Locates the chunks of streamed text in events. Determines which text each chunk belongs to and when each text ends.
 
 use crate::Wire;
-use crate::json::{range_in, soft};
+use crate::json::{lenient, range_in};
 use crate::json_writer::{object_text, quoted};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -9,18 +9,18 @@ use std::ops::Range;
 
 /// The identity of one streamed text, based on its position in the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Lane {
+pub struct TextId {
     /// The index of the choice or output item.
     pub choice: u64,
     /// The index of the part within the choice or item.
     pub part: u64,
     /// The type of the text.
-    pub what: What,
+    pub what: TextKind,
 }
 
 /// The type of a text in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum What {
+pub enum TextKind {
     /// The model's text output.
     Text,
     /// The model's explanation for declining to respond.
@@ -35,20 +35,20 @@ pub enum What {
 
 /// The text chunks in one stream event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pieces {
+pub struct TextChunks {
     /// The byte range of each chunk, including its quotes, and the text that it belongs to.
-    pub pieces: Vec<(Range<usize>, Lane)>,
+    pub pieces: Vec<(Range<usize>, TextId)>,
     /// The tool calls that start in this event, as the choice index, the part index and the tool name.
     pub tools: Vec<(u64, u64, String)>,
     /// The texts that end with this event.
-    pub ends: Ends,
+    pub ends: EndedTexts,
     /// The index of the block that the event starts (`true`) or ends (`false`), in formats that have blocks.
     pub block: Option<(u64, bool)>,
 }
 
 /// The texts that receive no more chunks after an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Ends {
+pub enum EndedTexts {
     /// All texts without a chunk in this event end. If the event has no chunks, all texts continue.
     #[default]
     Others,
@@ -59,33 +59,33 @@ pub enum Ends {
 }
 
 #[derive(Deserialize)]
-struct Numbered<'a> {
-    #[serde(default, borrow, deserialize_with = "soft")]
+struct IndexedEvent<'a> {
+    #[serde(default, borrow, deserialize_with = "lenient")]
     r#type: Option<&'a str>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     index: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     output_index: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     content_index: Option<u64>,
-    #[serde(default, deserialize_with = "soft")]
+    #[serde(default, deserialize_with = "lenient")]
     summary_index: Option<u64>,
     #[serde(default, borrow)]
     delta: Option<&'a RawValue>,
-    #[serde(default, deserialize_with = "soft")]
-    content_block: Option<Named>,
-    #[serde(default, deserialize_with = "soft")]
-    item: Option<Named>,
+    #[serde(default, deserialize_with = "lenient")]
+    content_block: Option<NameField>,
+    #[serde(default, deserialize_with = "lenient")]
+    item: Option<NameField>,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct NameField {
     name: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct Choices<'a> {
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     choices: Option<Vec<Choice<'a>>>,
 }
 
@@ -93,12 +93,12 @@ struct Choices<'a> {
 struct Choice<'a> {
     #[serde(default)]
     index: u64,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     delta: Option<Delta<'a>>,
     /// The text of a legacy completion.
     #[serde(default, borrow)]
     text: Option<&'a RawValue>,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     finish_reason: Option<&'a str>,
 }
 
@@ -112,9 +112,9 @@ struct Delta<'a> {
     reasoning_content: Option<&'a RawValue>,
     #[serde(default, borrow)]
     reasoning: Option<&'a RawValue>,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     tool_calls: Option<Vec<ToolCall<'a>>>,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     function_call: Option<Function<'a>>,
 }
 
@@ -122,9 +122,9 @@ struct Delta<'a> {
 struct ToolCall<'a> {
     #[serde(default)]
     index: u64,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     function: Option<Function<'a>>,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     custom: Option<Function<'a>>,
 }
 
@@ -150,7 +150,7 @@ struct BlockDelta<'a> {
 
 #[derive(Deserialize)]
 struct Candidates<'a> {
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     candidates: Option<Vec<Candidate<'a>>>,
 }
 
@@ -158,15 +158,15 @@ struct Candidates<'a> {
 struct Candidate<'a> {
     #[serde(default)]
     index: u64,
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     content: Option<Content<'a>>,
-    #[serde(default, borrow, rename = "finishReason", deserialize_with = "soft")]
+    #[serde(default, borrow, rename = "finishReason", deserialize_with = "lenient")]
     finish_reason: Option<&'a str>,
 }
 
 #[derive(Deserialize)]
 struct Content<'a> {
-    #[serde(default, borrow, deserialize_with = "soft")]
+    #[serde(default, borrow, deserialize_with = "lenient")]
     parts: Option<Vec<Part<'a>>>,
 }
 
@@ -179,57 +179,57 @@ struct Part<'a> {
 }
 
 /// Finds the text chunks in an event of the format `wire`. A malformed event has no chunks.
-pub fn pieces(wire: Wire, event: &str) -> Pieces {
-    let mut found = Pieces::default();
+pub fn find_chunks(wire: Wire, event: &str) -> TextChunks {
+    let mut found = TextChunks::default();
     match wire {
-        Wire::Chat => of_chat(event, &mut found),
-        Wire::Gemini => of_gemini(event, &mut found),
-        Wire::Anthropic => of_anthropic(event, &mut found),
-        Wire::Responses => of_responses(event, &mut found),
-        Wire::Embeddings => of_transcript(event, &mut found),
+        Wire::Chat => find_chat_chunks(event, &mut found),
+        Wire::Gemini => find_gemini_chunks(event, &mut found),
+        Wire::Anthropic => find_anthropic_chunks(event, &mut found),
+        Wire::Responses => find_responses_chunks(event, &mut found),
+        Wire::Embeddings => find_transcript_chunks(event, &mut found),
         Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {}
     }
     found
 }
 
-impl Pieces {
-    fn add(&mut self, event: &str, raw: Option<&RawValue>, lane: Lane) {
+impl TextChunks {
+    fn add(&mut self, event: &str, raw: Option<&RawValue>, lane: TextId) {
         if let Some(raw) = raw.map(RawValue::get).filter(|raw| raw.starts_with('"')) {
             self.pieces.push((range_in(event, raw), lane));
         }
     }
 }
 
-fn of_chat(event: &str, found: &mut Pieces) {
+fn find_chat_chunks(event: &str, found: &mut TextChunks) {
     let choices = serde_json::from_str::<Choices<'_>>(event).ok().and_then(|event| event.choices);
     for Choice { index: choice, delta, text, finish_reason } in choices.unwrap_or_default() {
         let delta = delta.unwrap_or_default();
-        let lane = |what| Lane { choice, part: 0, what };
-        found.add(event, delta.reasoning_content.or(delta.reasoning), lane(What::Thought));
-        found.add(event, delta.content.or(text), lane(What::Text));
-        found.add(event, delta.refusal, lane(What::Refusal));
+        let lane = |what| TextId { choice, part: 0, what };
+        found.add(event, delta.reasoning_content.or(delta.reasoning), lane(TextKind::Thought));
+        found.add(event, delta.content.or(text), lane(TextKind::Text));
+        found.add(event, delta.refusal, lane(TextKind::Refusal));
         let old = delta.function_call.map(|function| ToolCall { index: 0, function: Some(function), custom: None });
         for call in delta.tool_calls.into_iter().flatten().chain(old) {
             for function in [call.function, call.custom].into_iter().flatten() {
                 found.tools.extend(function.name.map(|name| (choice, call.index, name)));
-                found.add(event, function.arguments, Lane { choice, part: call.index, what: What::Arguments });
-                found.add(event, function.input, Lane { choice, part: call.index, what: What::Input });
+                found.add(event, function.arguments, TextId { choice, part: call.index, what: TextKind::Arguments });
+                found.add(event, function.input, TextId { choice, part: call.index, what: TextKind::Input });
             }
         }
         if finish_reason.is_some() {
-            found.ends = Ends::Choice(choice);
+            found.ends = EndedTexts::Choice(choice);
         }
     }
 }
 
 /// Finds the chunks in a transcription event. OpenAI uses dedicated event types, and vLLM uses chat events.
-fn of_transcript(event: &str, found: &mut Pieces) {
-    match serde_json::from_str::<Numbered<'_>>(event) {
-        Ok(Numbered { r#type: Some("transcript.text.delta"), delta, .. }) => {
-            found.add(event, delta, Lane { choice: 0, part: 0, what: What::Text });
+fn find_transcript_chunks(event: &str, found: &mut TextChunks) {
+    match serde_json::from_str::<IndexedEvent<'_>>(event) {
+        Ok(IndexedEvent { r#type: Some("transcript.text.delta"), delta, .. }) => {
+            found.add(event, delta, TextId { choice: 0, part: 0, what: TextKind::Text });
         }
-        Ok(Numbered { r#type: Some(_), .. }) => found.ends = Ends::All,
-        _ => of_chat(event, found),
+        Ok(IndexedEvent { r#type: Some(_), .. }) => found.ends = EndedTexts::All,
+        _ => find_chat_chunks(event, found),
     }
 }
 
@@ -239,17 +239,17 @@ fn is_completion(event: &str) -> bool {
     choices.is_some_and(|choices| choices.iter().any(|choice| choice.text.is_some() && choice.delta.is_none()))
 }
 
-fn of_anthropic(event: &str, found: &mut Pieces) {
-    let Ok(read) = serde_json::from_str::<Numbered<'_>>(event) else { return };
+fn find_anthropic_chunks(event: &str, found: &mut TextChunks) {
+    let Ok(read) = serde_json::from_str::<IndexedEvent<'_>>(event) else { return };
     let part = read.index.unwrap_or(0);
     match read.r#type {
         Some("content_block_delta") => {
             let delta = read.delta.and_then(|delta| serde_json::from_str::<BlockDelta<'_>>(delta.get()).ok());
             let Some(BlockDelta { text, thinking, partial_json }) = delta else { return };
-            let lane = |what| Lane { choice: 0, part, what };
-            found.add(event, text, lane(What::Text));
-            found.add(event, thinking, lane(What::Thought));
-            found.add(event, partial_json, lane(What::Arguments));
+            let lane = |what| TextId { choice: 0, part, what };
+            found.add(event, text, lane(TextKind::Text));
+            found.add(event, thinking, lane(TextKind::Thought));
+            found.add(event, partial_json, lane(TextKind::Arguments));
         }
         Some("content_block_start") => {
             found.block = Some((part, true));
@@ -258,58 +258,58 @@ fn of_anthropic(event: &str, found: &mut Pieces) {
         Some("ping") => {}
         kind => {
             found.block = (kind == Some("content_block_stop")).then_some((part, false));
-            found.ends = Ends::All;
+            found.ends = EndedTexts::All;
         }
     }
 }
 
-fn of_responses(event: &str, found: &mut Pieces) {
-    let Ok(read) = serde_json::from_str::<Numbered<'_>>(event) else { return };
+fn find_responses_chunks(event: &str, found: &mut TextChunks) {
+    let Ok(read) = serde_json::from_str::<IndexedEvent<'_>>(event) else { return };
     let kind = read.r#type.unwrap_or_default();
     let choice = read.output_index.unwrap_or(0);
     let part = read.content_index.or(read.summary_index).unwrap_or(0);
     let what = match kind.strip_prefix("response.").and_then(|kind| kind.strip_suffix(".delta")) {
         Some("output_text" | "text" | "audio.transcript" | "audio_transcript" | "output_audio_transcript") => {
-            What::Text
+            TextKind::Text
         }
-        None if kind == "conversation.item.input_audio_transcription.delta" => What::Text,
-        Some("refusal") => What::Refusal,
-        Some("reasoning_text" | "reasoning_summary_text" | "reasoning" | "reasoning_summary") => What::Thought,
-        Some("function_call_arguments" | "mcp_call_arguments") => What::Arguments,
-        Some(_) => What::Input,
+        None if kind == "conversation.item.input_audio_transcription.delta" => TextKind::Text,
+        Some("refusal") => TextKind::Refusal,
+        Some("reasoning_text" | "reasoning_summary_text" | "reasoning" | "reasoning_summary") => TextKind::Thought,
+        Some("function_call_arguments" | "mcp_call_arguments") => TextKind::Arguments,
+        Some(_) => TextKind::Input,
         None => {
             found.tools.extend(read.item.and_then(|item| Some((choice, 0, item.name?))));
             // The events that end a text repeat it in full.
-            found.ends = Ends::All;
+            found.ends = EndedTexts::All;
             return;
         }
     };
-    found.add(event, read.delta, Lane { choice, part, what });
+    found.add(event, read.delta, TextId { choice, part, what });
 }
 
-fn of_gemini(event: &str, found: &mut Pieces) {
+fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
     let candidates = serde_json::from_str::<Candidates<'_>>(event).ok().and_then(|event| event.candidates);
     for candidate in candidates.unwrap_or_default() {
         let choice = candidate.index;
         for part in candidate.content.and_then(|content| content.parts).into_iter().flatten() {
-            let what = if part.thought { What::Thought } else { What::Text };
-            found.add(event, part.text, Lane { choice, part: 0, what });
+            let what = if part.thought { TextKind::Thought } else { TextKind::Text };
+            found.add(event, part.text, TextId { choice, part: 0, what });
         }
         if candidate.finish_reason.is_some() {
-            found.ends = Ends::Choice(choice);
+            found.ends = EndedTexts::Choice(choice);
         }
     }
 }
 
 /// Builds an event that contains the remainder of a text. The event is modeled on `last`, the previous event with a
 /// chunk of that text.
-pub fn rest(wire: Wire, last: &str, lane: Lane, text: &str) -> String {
-    let Lane { choice, part, what } = lane;
+pub fn remainder_event(wire: Wire, last: &str, lane: TextId, text: &str) -> String {
+    let TextId { choice, part, what } = lane;
     match wire {
-        Wire::Chat => with(last, "choices", |o| {
+        Wire::Chat => copy_event_except(last, "choices", |o| {
             o.array("choices", |choices| {
                 choices.object(|o| {
-                    o.whole("index", choice);
+                    o.integer("index", choice);
                     if is_completion(last) {
                         o.text("text", text)
                     } else {
@@ -319,38 +319,38 @@ pub fn rest(wire: Wire, last: &str, lane: Lane, text: &str) -> String {
                 });
             });
         }),
-        Wire::Gemini => with(last, "candidates", |o| {
+        Wire::Gemini => copy_event_except(last, "candidates", |o| {
             o.array("candidates", |candidates| {
                 candidates.object(|o| {
                     o.object("content", |content| {
                         content.array("parts", |parts| {
                             parts.object(|o| {
                                 o.text("text", text);
-                                if what == What::Thought {
+                                if what == TextKind::Thought {
                                     o.flag("thought", true);
                                 }
                             });
                         });
                         content.text("role", "model");
                     });
-                    o.whole("index", choice);
+                    o.integer("index", choice);
                 });
             });
         }),
         Wire::Anthropic | Wire::Responses | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-            let found = pieces(wire, last);
+            let found = find_chunks(wire, last);
             let at = found.pieces.into_iter().find(|(_, of)| *of == lane).map(|(at, _)| at);
             at.map_or_else(String::new, |at| [&last[..at.start], &quoted(text), &last[at.end..]].concat())
         }
     }
 }
 
-fn chat_delta(call: u64, what: What, text: &str) -> String {
+fn chat_delta(call: u64, what: TextKind, text: &str) -> String {
     let called = |kind, member| {
         object_text(|delta| {
             delta.array("tool_calls", |calls| {
                 calls.object(|o| {
-                    o.whole("index", call).object(kind, |o| {
+                    o.integer("index", call).object(kind, |o| {
                         o.text(member, text);
                     });
                 });
@@ -359,16 +359,16 @@ fn chat_delta(call: u64, what: What, text: &str) -> String {
     };
     let said = |member| object_text(|delta| _ = delta.text(member, text));
     match what {
-        What::Text => said("content"),
-        What::Refusal => said("refusal"),
-        What::Thought => said("reasoning_content"),
-        What::Arguments => called("function", "arguments"),
-        What::Input => called("custom", "input"),
+        TextKind::Text => said("content"),
+        TextKind::Refusal => said("refusal"),
+        TextKind::Thought => said("reasoning_content"),
+        TextKind::Arguments => called("function", "arguments"),
+        TextKind::Input => called("custom", "input"),
     }
 }
 
 /// Copies the top-level fields of `last` except `but` and the usage, and then calls `write` to add new fields.
-fn with(last: &str, but: &str, write: impl FnOnce(&mut crate::json_writer::Object<'_>)) -> String {
+fn copy_event_except(last: &str, but: &str, write: impl FnOnce(&mut crate::json_writer::Object<'_>)) -> String {
     let members = serde_json::from_str::<crate::fields::Members<'_>>(last).map(|members| members.0).unwrap_or_default();
     object_text(|o| {
         for (name, raw) in members.iter().filter(|(name, _)| name != but && !name.to_lowercase().starts_with("usage")) {
@@ -382,7 +382,7 @@ fn with(last: &str, but: &str, write: impl FnOnce(&mut crate::json_writer::Objec
 ///
 /// `last` is the last event sent to the client, and `open` is the index of the open block. `choices` lists the
 /// unfinished choices. `response` is the initial response object, and `written` is the number of output tokens so far.
-pub fn filtered(
+pub fn content_filter_events(
     wire: Wire,
     last: &str,
     open: Option<u64>,
@@ -393,14 +393,14 @@ pub fn filtered(
     match wire {
         Wire::Anthropic => {
             let stop = open.map(|index| {
-                let stop = object_text(|o| _ = o.text("type", "content_block_stop").whole("index", index));
+                let stop = object_text(|o| _ = o.text("type", "content_block_stop").integer("index", index));
                 ("content_block_stop", stop)
             });
             let over = object_text(|o| {
                 o.text("type", "message_delta").object("delta", |o| {
                     o.text("stop_reason", "refusal").raw("stop_sequence", "null");
                 });
-                o.object("usage", |o| _ = o.whole("output_tokens", written));
+                o.object("usage", |o| _ = o.integer("output_tokens", written));
             });
             let end = r#"{"type":"message_stop"}"#.to_owned();
             stop.into_iter().chain([("message_delta", over), ("message_stop", end)]).collect()
@@ -418,15 +418,15 @@ pub fn filtered(
                 o.text("status", "incomplete").object("incomplete_details", |o| _ = o.text("reason", "content_filter"));
             });
             let event = object_text(|o| {
-                o.text("type", "response.incomplete").whole("sequence_number", number).raw("response", &response);
+                o.text("type", "response.incomplete").integer("sequence_number", number).raw("response", &response);
             });
             vec![("response.incomplete", event)]
         }
         Wire::Gemini => {
-            let event = with(last, "candidates", |o| {
+            let event = copy_event_except(last, "candidates", |o| {
                 o.array("candidates", |all| {
                     for &choice in choices {
-                        all.object(|o| _ = o.text("finishReason", "PROHIBITED_CONTENT").whole("index", choice));
+                        all.object(|o| _ = o.text("finishReason", "PROHIBITED_CONTENT").integer("index", choice));
                     }
                 });
             });
@@ -440,11 +440,11 @@ pub fn filtered(
             vec![("", object_text(|o| _ = o.object("error", error)))]
         }
         Wire::Chat | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-            let event = with(last, "choices", |o| {
+            let event = copy_event_except(last, "choices", |o| {
                 o.array("choices", |all| {
                     for &choice in choices {
                         all.object(|o| {
-                            o.whole("index", choice);
+                            o.integer("index", choice);
                             if is_completion(last) {
                                 o.text("text", "")
                             } else {
@@ -466,23 +466,23 @@ struct Sequence {
 }
 
 /// Returns the byte range and value of an event's sequence number.
-pub fn number(wire: Wire, event: &str) -> Option<(Range<usize>, u64)> {
+pub fn sequence_number(wire: Wire, event: &str) -> Option<(Range<usize>, u64)> {
     #[derive(Deserialize)]
-    struct Raw<'a> {
+    struct SequenceField<'a> {
         #[serde(borrow)]
         sequence_number: &'a RawValue,
     }
     if wire != Wire::Responses {
         return None;
     }
-    let raw = serde_json::from_str::<Raw<'_>>(event).ok()?.sequence_number.get();
+    let raw = serde_json::from_str::<SequenceField<'_>>(event).ok()?.sequence_number.get();
     Some((range_in(event, raw), raw.parse().ok()?))
 }
 
 /// Returns the initial response object if `event` is the `response.created` event of a Responses stream.
-pub fn begun(wire: Wire, event: &str) -> Option<String> {
+pub fn initial_response(wire: Wire, event: &str) -> Option<String> {
     #[derive(Deserialize)]
-    struct Begun<'a> {
+    struct CreatedEvent<'a> {
         r#type: &'a str,
         #[serde(borrow)]
         response: &'a RawValue,
@@ -490,21 +490,21 @@ pub fn begun(wire: Wire, event: &str) -> Option<String> {
     if wire != Wire::Responses || !event.contains("response.created") {
         return None;
     }
-    let begun = serde_json::from_str::<Begun<'_>>(event).ok()?;
+    let begun = serde_json::from_str::<CreatedEvent<'_>>(event).ok()?;
     (begun.r#type == "response.created").then(|| begun.response.get().to_owned())
 }
 
 /// Removes the log probabilities from an event, because they repeat its text. Returns `None` if the event has none.
-pub fn without_probabilities(wire: Wire, event: &str) -> Option<String> {
+pub fn strip_logprobs(wire: Wire, event: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Choices<'a> {
         #[serde(default, borrow)]
-        choices: Vec<WithProbabilities<'a>>,
+        choices: Vec<LogprobsField<'a>>,
         #[serde(default, borrow)]
         logprobs: Option<&'a RawValue>,
     }
     #[derive(Deserialize)]
-    struct WithProbabilities<'a> {
+    struct LogprobsField<'a> {
         #[serde(default, borrow)]
         logprobs: Option<&'a RawValue>,
     }
@@ -514,5 +514,5 @@ pub fn without_probabilities(wire: Wire, event: &str) -> Option<String> {
     let all = read.choices.iter().map(|choice| choice.logprobs).chain([read.logprobs]).flatten();
     let edits: Vec<_> =
         all.filter(|raw| raw.get() != none).map(|raw| (range_in(event, raw.get()), none.to_owned())).collect();
-    (!edits.is_empty()).then(|| super::replaced(event, &edits))
+    (!edits.is_empty()).then(|| super::apply_edits(event, &edits))
 }

@@ -10,19 +10,19 @@ struct Notes {
     unreadable: usize,
 }
 
-impl Look for Notes {
-    fn text(&mut self, place: &Place<'_>, text: &str) -> Option<String> {
+impl TextVisitor for Notes {
+    fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
         let tool = place.tool.as_deref().map(|tool| format!("@{tool}")).unwrap_or_default();
         let thought = place.thought.map(|thought| format!("~{thought:?}")).unwrap_or_default();
         self.seen.push(format!("{}{tool}{thought}={text}", place.member));
         text.contains("secret").then(|| text.replace("secret", "<S \"é\">"))
     }
 
-    fn unreadable(&mut self) {
+    fn visit_unreadable(&mut self) {
         self.unreadable += 1;
     }
 
-    fn piece(&mut self, _: Lane, text: &str) -> Option<String> {
+    fn visit_chunk(&mut self, _: TextId, text: &str) -> Option<String> {
         self.seen.push(text.to_owned());
         None
     }
@@ -30,7 +30,7 @@ impl Look for Notes {
 
 fn run(body: &Json) -> (Vec<String>, usize, Option<Json>) {
     let mut notes = Notes::default();
-    let changed = look(&body.to_string(), &mut notes);
+    let changed = visit(&body.to_string(), &mut notes);
     (notes.seen, notes.unreadable, changed.map(|text| serde_json::from_str(&text).unwrap()))
 }
 
@@ -145,7 +145,7 @@ fn invalid_json_is_harmless() {
     for text in
         ["", "\"", "{\"a\":\"", "{\"a\":\"b\\", "[[[", "]]}", "\"a\"\"", "{\"é\":\"é", "tru", "{\"thought\":t", "-"]
     {
-        look(text, &mut Notes::default());
+        visit(text, &mut Notes::default());
     }
 }
 
@@ -196,7 +196,7 @@ fn no_text_is_missed_in_any_format() {
         let event = |event: &Json| {
             let mut notes = Notes::default();
             let event = event.to_string();
-            look_at_event(&event, &stream::pieces(wire, &event).pieces, &mut notes);
+            visit_event(&event, &stream::find_chunks(wire, &event).pieces, &mut notes);
             notes.seen
         };
         let mut events = 0;

@@ -7,17 +7,17 @@ use crate::models::Profile;
 /// Translates a request for `model`, which is served by OpenAI or by a self-hosted server, and returns the upstream
 /// request.
 pub(super) fn sent(from: Wire, to: Wire, model: &str, body: &Value) -> (Value, UpstreamBody) {
-    cached(from, to, model, body, Caching::Off)
+    cached(from, to, model, body, PromptCaching::Off)
 }
 
-fn cached(from: Wire, to: Wire, model: &str, body: &Value, caching: Caching<'_>) -> (Value, UpstreamBody) {
+fn cached(from: Wire, to: Wire, model: &str, body: &Value, caching: PromptCaching<'_>) -> (Value, UpstreamBody) {
     let (asked, body) = asked(from, body).unwrap();
     let host = (model.starts_with("gpt") || model.starts_with('o')).then_some("api.openai.com");
-    let profile = Profile::of(to, host, model);
+    let profile = Profile::lookup(to, host, model);
     let output_max = Some(9_000);
-    let changes = Changes { model, output_max, output_field: "max_tokens", profile, caching };
-    let written = outgoing(&asked, &body, to, changes).unwrap();
-    (serde_json::from_slice(&written.body.joined()).unwrap(), written)
+    let changes = RequestChanges { model, output_max, output_field: "max_tokens", profile, caching };
+    let written = build_upstream_body(&asked, &body, to, changes).unwrap();
+    (serde_json::from_slice(&written.body.to_bytes()).unwrap(), written)
 }
 
 #[test]
@@ -136,14 +136,15 @@ fn no_default_cap_is_written_unless_the_api_requires_one() {
         (Wire::Anthropic, "claude-opus-5-5", Some(128_000)),
         (Wire::Anthropic, "any", Some(4_096)),
     ] {
-        let changes = Changes {
+        let changes = RequestChanges {
             model,
             output_max: None,
             output_field: "max_tokens",
-            profile: Profile::of(to, None, model),
-            caching: Caching::Off,
+            profile: Profile::lookup(to, None, model),
+            caching: PromptCaching::Off,
         };
-        let got: Value = serde_json::from_slice(&outgoing(&asked, &body, to, changes).unwrap().body.joined()).unwrap();
+        let got: Value =
+            serde_json::from_slice(&build_upstream_body(&asked, &body, to, changes).unwrap().body.to_bytes()).unwrap();
         let caps = [&got["max_tokens"], &got["max_output_tokens"], &got["generationConfig"]["maxOutputTokens"]];
         assert_eq!(caps.into_iter().find_map(Value::as_u64), expected, "{model}");
     }
@@ -213,7 +214,10 @@ fn searchable_tools_are_available_from_the_start() {
 
 fn answered(written: UpstreamBody, wire: Wire, body: &Value) -> Vec<Event> {
     let mut events = Vec::new();
-    Reader::new(wire, "s").turning(written.turned).answer(body.to_string().as_bytes(), &mut events).unwrap();
+    Reader::new(wire, "s")
+        .with_rewrites(written.turned)
+        .parse_response(body.to_string().as_bytes(), &mut events)
+        .unwrap();
     events
 }
 
@@ -245,7 +249,8 @@ fn a_model_that_cannot_be_forced_to_call_the_only_tool_returns_its_arguments() {
         "content": [{"type": "text", "text": "{\"city\":\"Hel\"}"}], "usage": {"input_tokens": 1, "output_tokens": 1}});
     let events = answered(written, Wire::Anthropic, &answer);
     assert!(
-        events.contains(&Event::Open(tool("call_s", "weather"))) && events.contains(&Event::Stop(chat::Stop::Tool)),
+        events.contains(&Event::Open(tool("call_s", "weather")))
+            && events.contains(&Event::Stop(chat::StopReason::Tool)),
         "{events:?}"
     );
     // An older model supports forced tool use directly.
@@ -272,7 +277,8 @@ fn google_clients_keep_other_providers_signatures_as_bytes() {
     let tools = json!([{"functionDeclarations": [{"name": "f"}]}]);
     let (_, written) = sent(Wire::Gemini, Wire::Anthropic, "claude-sonnet-5", &gemini(json!({"tools": tools})));
     let events = answered(written, Wire::Anthropic, &said);
-    let plain: Value = serde_json::from_slice(&write_answer(Wire::Gemini, &Answer::of(events), &meta())).unwrap();
+    let plain: Value =
+        serde_json::from_slice(&write_response(Wire::Gemini, &ModelResponse::from_events(events), &meta())).unwrap();
     let parts = &plain["candidates"][0]["content"]["parts"];
     assert_eq!(parts[0]["thoughtSignature"], "YW50aHJvcGljOkVxUUI=", "anthropic:EqQB");
     let turns = json!([{"role": "user", "parts": [{"text": "go"}]}, {"role": "model", "parts": parts},
@@ -327,12 +333,13 @@ fn an_agent_that_omits_reasoning_carries_it_in_its_tool_call() {
     let call = json!({"index": 0, "id": "c", "type": "function", "function": {"name": "f", "arguments": "{}"}});
     let said = json!({"choices": [{"index": 0, "message": {"reasoning_content": "let me \u{2028}see", "tool_calls": [call]}, "finish_reason": "tool_calls"}]});
     let mut events = Vec::new();
-    Reader::new(Wire::Chat, "s").answer(said.to_string().as_bytes(), &mut events).unwrap();
+    Reader::new(Wire::Chat, "s").parse_response(said.to_string().as_bytes(), &mut events).unwrap();
     let plain: Value =
-        serde_json::from_slice(&write_answer(Wire::Gemini, &Answer::of(events.clone()), &meta())).unwrap();
+        serde_json::from_slice(&write_response(Wire::Gemini, &ModelResponse::from_events(events.clone()), &meta()))
+            .unwrap();
     let mut writer = Writer::new(Wire::Gemini, meta());
     let mut out = Vec::new();
-    events.into_iter().for_each(|event| writer.event(event, &mut out));
+    events.into_iter().for_each(|event| writer.write_event(event, &mut out));
     writer.end(&mut out);
     let part = plain["candidates"][0]["content"]["parts"][1].clone();
     assert!(String::from_utf8(out).unwrap().contains(part["thoughtSignature"].as_str().unwrap()));
@@ -367,8 +374,8 @@ fn anthropic_cache_breakpoints_reach_only_anthropic() {
 #[derive(Debug, Default)]
 struct Last(std::cell::Cell<u64>);
 
-impl crate::chat::Beginnings for Last {
-    fn was_there(&self, hash: u64) -> bool {
+impl crate::chat::RecentPrefixes for Last {
+    fn check_and_record(&self, hash: u64) -> bool {
         self.0.replace(hash) == hash
     }
 }
@@ -381,9 +388,9 @@ fn claude_caches_reused_prefixes_for_clients_without_breakpoints() {
         openai(json!({"messages": [turn("system", "s"), turn("user", "a"), turn("assistant", "b"), turn("user", "c"),
         turn("assistant", "d"), turn("user", "e")]}));
     let lately = Last::default();
-    let auto = Caching::Auto(&lately);
+    let auto = PromptCaching::Auto(&lately);
     // Returns whether the system prompt and each message have a cache breakpoint.
-    let marked = |body: &Value, caching: Caching<'_>| {
+    let marked = |body: &Value, caching: PromptCaching<'_>| {
         let (got, _) = cached(Wire::Chat, Wire::Anthropic, "claude-sonnet-5", body, caching);
         let is_marked =
             |parts: &Value| parts.as_array().unwrap().iter().any(|part| part.get("cache_control").is_some());
@@ -394,8 +401,8 @@ fn claude_caches_reused_prefixes_for_clients_without_breakpoints() {
     assert_eq!(marked(&first("s"), auto), (true, vec![false]), "there are more that begin so");
     assert_eq!(marked(&first("other"), auto), (false, vec![false]));
     assert_eq!(marked(&later, auto), (true, vec![false, false, true, false, true]));
-    assert_eq!(marked(&first("s"), Caching::Always), (true, vec![true]));
-    assert_eq!(marked(&later, Caching::Off), (false, vec![false; 5]));
+    assert_eq!(marked(&first("s"), PromptCaching::Always), (true, vec![true]));
+    assert_eq!(marked(&later, PromptCaching::Off), (false, vec![false; 5]));
 }
 
 #[test]

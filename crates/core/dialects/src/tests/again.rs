@@ -1,24 +1,26 @@
 //! Tests that a request that every API format can express is unchanged after being written and parsed in each format.
 
 use super::super::*;
-use crate::chat::Changes;
-use crate::chat::{Caching, Choice, Head, Kind, Media, Part, Request, Role, Sampling, Source, Tool, ToolUse};
+use crate::chat::RequestChanges;
+use crate::chat::{
+    Media, MediaKind, Part, PromptCaching, Request, RequestParams, Role, Sampling, Source, Tool, ToolChoice, ToolUse,
+};
 use proptest::prelude::*;
 
 fn written(wire: Wire, request: &Request) -> String {
-    let head = Head { model: "m".into(), choices: 1, ..Head::default() };
-    let changes = Changes {
+    let head = RequestParams { model: "m".into(), choices: 1, ..RequestParams::default() };
+    let changes = RequestChanges {
         model: "m",
         output_max: Some(9_000),
         output_field: "max_tokens",
-        profile: models::Profile::of(wire, None, "up"),
-        caching: Caching::Off,
+        profile: models::Profile::lookup(wire, None, "up"),
+        caching: PromptCaching::Off,
     };
     let out = match wire {
-        Wire::Anthropic => anthropic::write::request(request, &head, changes),
-        Wire::Gemini => gemini::write::request(request, changes),
-        Wire::Responses => responses::write::request(request, &head, changes),
-        _ => openai::write::request(request, &head, changes),
+        Wire::Anthropic => anthropic::write::write_request(request, &head, changes),
+        Wire::Gemini => gemini::write::write_request(request, changes),
+        Wire::Responses => responses::write::write_request(request, &head, changes),
+        _ => openai::write::write_request(request, &head, changes),
     };
     String::from_utf8(out.unwrap()).unwrap()
 }
@@ -30,7 +32,7 @@ fn text() -> impl Strategy<Value = String> {
 fn picture() -> impl Strategy<Value = Part> {
     "[A-Za-z0-9+/]{8}".prop_map(|data| {
         let source = Source::Inline { mime: "image/png".into(), data };
-        Part::Media(Media { kind: Kind::Image, source, name: None })
+        Part::Media(Media { kind: MediaKind::Image, source, name: None })
     })
 }
 
@@ -47,23 +49,25 @@ fn request() -> impl Strategy<Value = Request> {
     (prop::option::of(text()), first, prop::collection::vec(exchange(), 0..4), tools, sampling).prop_map(
         |(system, (question, image), exchanges, tools, (temperature, top_p))| {
             let mut request = Request::default();
-            system.into_iter().for_each(|text| request.say(Role::System, Part::Text(text.into())));
-            request.say(Role::User, Part::Text(question.into()));
-            image.into_iter().for_each(|image| request.say(Role::User, image));
+            system.into_iter().for_each(|text| request.push_part(Role::System, Part::Text(text.into())));
+            request.push_part(Role::User, Part::Text(question.into()));
+            image.into_iter().for_each(|image| request.push_part(Role::User, image));
             for (turn, (said, calls, next)) in exchanges.into_iter().enumerate() {
-                request.say(Role::Assistant, Part::Text(said.into()));
+                request.push_part(Role::Assistant, Part::Text(said.into()));
                 let id = |number: usize| format!("call_{turn}_{number}");
                 for (number, (input, _)) in calls.iter().enumerate() {
                     let name = format!("f{number}");
                     let input = serde_json::json!({ "a": input }).to_string();
-                    request
-                        .say(Role::Assistant, Part::ToolUse(ToolUse { id: id(number), name, input, signature: None }));
+                    request.push_part(
+                        Role::Assistant,
+                        Part::ToolUse(ToolUse { id: id(number), name, input, signature: None }),
+                    );
                 }
                 for (number, (_, output)) in calls.into_iter().enumerate() {
                     let parts = vec![Part::Text(output.into())];
-                    request.say(Role::User, Part::ToolResult { id: id(number), parts, is_error: false });
+                    request.push_part(Role::User, Part::ToolResult { id: id(number), parts, is_error: false });
                 }
-                request.say(Role::User, Part::Text(next.into()));
+                request.push_part(Role::User, Part::Text(next.into()));
             }
             let schema = Some(r#"{"type":"object"}"#.to_owned());
             let tool = |(name, about): (String, Option<String>)| Tool {
@@ -73,7 +77,7 @@ fn request() -> impl Strategy<Value = Request> {
                 strict: None,
             };
             request.tools = tools.into_iter().map(tool).collect();
-            request.choice = (!request.tools.is_empty()).then_some(Choice::Any(Vec::new()));
+            request.choice = (!request.tools.is_empty()).then_some(ToolChoice::Any(Vec::new()));
             let part = |tenths: u8| f64::from(tenths) / 10.0;
             request.sampling =
                 Sampling { temperature: temperature.map(part), top_p: top_p.map(part), ..Sampling::default() };

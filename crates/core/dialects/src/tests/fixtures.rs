@@ -2,12 +2,12 @@
 //!
 //! `UPDATE_FIXTURES=1` regenerates the expectations. Review them before committing.
 
-use super::super::fuzzing::{Case, NAMES, cases, merged};
+use super::super::fuzzing::{Case, NAMES, merge_case, parse_cases};
 use super::super::*;
 use super::meta;
-use crate::chat::Changes;
-use crate::chat::Keep;
-use crate::sse::{Judge, Scanner};
+use crate::chat::EventAction;
+use crate::chat::RequestChanges;
+use crate::sse::{EventInspector, Scanner};
 use bytes::Bytes;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ fn check(file: &str, run: impl Fn(&Case) -> Vec<(String, String)>) {
     let text = std::fs::read_to_string(&path).unwrap();
     let mut written = String::new();
     let mut wrong = Vec::new();
-    for case in cases(&text) {
+    for case in parse_cases(&text) {
         let got = if case.name == "base" { Vec::new() } else { run(&case) };
         write!(written, "== {}\n{}", case.name, case.said).unwrap();
         for (who, text) in &got {
@@ -47,23 +47,23 @@ fn requests_match_their_fixtures() {
     for (name, wire) in NAMES {
         let file = format!("requests/{name}.txt");
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures").join(&file);
-        let base = cases(&std::fs::read_to_string(path).unwrap()).remove(0).said;
+        let base = parse_cases(&std::fs::read_to_string(path).unwrap()).remove(0).said;
         check(&file, |case| {
-            let body = Bytes::from(merged(&base, &case.said));
+            let body = Bytes::from(merge_case(&base, &case.said));
             let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-            let asked = Wire::head(&Route { model, ..Route::of(wire) }, &body).unwrap();
+            let asked = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body).unwrap();
             let output_max = Some(asked.head.output_max.unwrap_or(1_024));
             let say = |(name, to): (&str, Wire)| {
-                let profile = models::Profile::of(to, None, "up");
-                let changes = Changes {
+                let profile = models::Profile::lookup(to, None, "up");
+                let changes = RequestChanges {
                     model: "up",
                     output_max,
                     output_field: "max_tokens",
                     profile,
-                    caching: chat::Caching::Off,
+                    caching: chat::PromptCaching::Off,
                 };
-                let text = match outgoing(&asked, &body, to, changes) {
-                    Ok(out) => String::from_utf8(out.body.joined().to_vec()).unwrap(),
+                let text = match build_upstream_body(&asked, &body, to, changes) {
+                    Ok(out) => String::from_utf8(out.body.to_bytes().to_vec()).unwrap(),
                     Err(Error::Invalid { param, .. }) => format!("! {}", param.unwrap_or_default()),
                 };
                 assert!(text.starts_with('!') || serde_json::from_str::<Value>(&text).is_ok(), "{text}");
@@ -79,16 +79,16 @@ fn responses_match_their_fixtures() {
     for (name, wire) in NAMES {
         check(&format!("answers/{name}.txt"), |case| {
             let mut events = Vec::new();
-            let outcome = Reader::new(wire, "s").answer(case.said.trim_end().as_bytes(), &mut events);
+            let outcome = Reader::new(wire, "s").parse_response(case.said.trim_end().as_bytes(), &mut events);
             let failed = events.iter().find_map(|event| match event {
                 Event::Failed(failure) => Some(format!("! {} {}", failure.status, failure.message)),
                 _ => None,
             });
             let broken = outcome.err().map(|cause| format!("! {cause}"));
             let say = |(name, to): (&str, Wire)| {
-                let answer = Answer::of(events.clone());
+                let answer = ModelResponse::from_events(events.clone());
                 let text = broken.clone().or_else(|| failed.clone());
-                let text = text.unwrap_or_else(|| String::from_utf8(write_answer(to, &answer, &meta())).unwrap());
+                let text = text.unwrap_or_else(|| String::from_utf8(write_response(to, &answer, &meta())).unwrap());
                 (name.to_owned(), text)
             };
             others(wire).map(say).collect()
@@ -103,12 +103,12 @@ struct Listening {
     broken: Option<&'static str>,
 }
 
-impl Judge for Listening {
-    fn judge(&mut self, data: &[u8]) -> Keep {
+impl EventInspector for Listening {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
         if self.broken.is_none() {
-            self.broken = self.reader.event(data, &mut self.events).err();
+            self.broken = self.reader.parse_event(data, &mut self.events).err();
         }
-        Keep::All
+        EventAction::All
     }
 
     fn is_done(&self) -> bool {
@@ -133,7 +133,7 @@ fn streams_match_their_fixtures() {
                         out.extend_from_slice(format!("! {} {}\n", failure.status, failure.message).as_bytes());
                         is_whole = false;
                     }
-                    writer.event(event, &mut out);
+                    writer.write_event(event, &mut out);
                 }
                 match listening.broken {
                     Some(cause) => out.extend_from_slice(format!("! {cause}\n").as_bytes()),
@@ -156,10 +156,10 @@ fn errors_match_their_fixtures() {
     for (name, family) in families {
         check(&format!("errors/{name}.txt"), |case| {
             let status = case.name.split(' ').next().unwrap().parse().unwrap();
-            let failure = failure(family, status, case.said.trim_end().as_bytes());
+            let failure = parse_error(family, status, case.said.trim_end().as_bytes());
             let say = |(name, to): (&str, Family)| {
                 let status = error_body::status(failure.status, to);
-                let body = error_body::body(&failure, to, ID);
+                let body = error_body::from_failure(&failure, to, ID);
                 let after = failure.retry_after_s.map_or_else(String::new, |seconds| seconds.to_string());
                 (name.to_owned(), format!("{status} {after}\n{body}"))
             };

@@ -3,7 +3,7 @@
 //! The files in `fixtures/` are the corpus. Their bytes are mutated at random and passed to every reader and writer and
 //! to the stream parser (`../fuzzing.rs`). `make fuzz` runs longer and is coverage-guided.
 
-use super::super::fuzzing::{NAMES, answer, embeddings, request, seeds, stream};
+use super::super::fuzzing::{NAMES, embeddings, request, response, seeds, stream};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use std::sync::LazyLock;
@@ -134,7 +134,7 @@ proptest! {
 
     #[test]
     fn fuzz_responses((dialects, bytes) in fuzzed(&ANSWERS)) {
-        dialects.iter().for_each(|dialect| answer(dialect, &bytes));
+        dialects.iter().for_each(|dialect| response(dialect, &bytes));
     }
 
     #[test]

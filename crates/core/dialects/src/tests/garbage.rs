@@ -2,17 +2,17 @@
 
 use super::super::*;
 use super::{WIRES, tool};
-use crate::chat::{Block, Changes};
+use crate::chat::{Block, RequestChanges};
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 /// Parses raw event data and assembles the response.
-fn read_texts(wire: Wire, events: &[&str]) -> Result<Answer, &'static str> {
+fn read_texts(wire: Wire, events: &[&str]) -> Result<ModelResponse, &'static str> {
     let mut reader = Reader::new(wire, "s");
     let mut out = Vec::new();
-    events.iter().try_for_each(|event| reader.event(event.as_bytes(), &mut out))?;
-    Ok(Answer::of(out))
+    events.iter().try_for_each(|event| reader.parse_event(event.as_bytes(), &mut out))?;
+    Ok(ModelResponse::from_events(out))
 }
 
 #[test]
@@ -32,8 +32,8 @@ fn malformed_but_legible_input_is_parsed() {
     // Some servers send the arguments as an object instead of a string.
     let call = r#"{"choices":[{"message":{"tool_calls":[{"function":{"name":"f","arguments":{"a":[1]}}},{"function":{"name":"g"}}]}}]}"#;
     let mut events = Vec::new();
-    Reader::new(Wire::Chat, "s").answer(call.as_bytes(), &mut events).unwrap();
-    let answer = Answer::of(events);
+    Reader::new(Wire::Chat, "s").parse_response(call.as_bytes(), &mut events).unwrap();
+    let answer = ModelResponse::from_events(events);
     let calls: Vec<_> = answer.blocks.iter().map(|said| (said.block.clone(), said.arguments())).collect();
     assert_eq!(calls, [(tool("call_1", "f"), r#"{"a":[1]}"#), (tool("call_2", "g"), "{}")]);
     let late = r#"{"type":"content_block_delta","index":3,"delta":{"type":"text_delta","text":"hello"}}"#;
@@ -79,7 +79,7 @@ fn an_unstarted_tool_call_is_reported_and_unusual_streams_are_parsed() {
     let read = |wire, events: &[Value]| {
         let mut reader = Reader::new(wire, "s");
         let mut out = Vec::new();
-        events.iter().try_for_each(|event| reader.event(event.to_string().as_bytes(), &mut out)).map(|()| out)
+        events.iter().try_for_each(|event| reader.parse_event(event.to_string().as_bytes(), &mut out)).map(|()| out)
     };
     let call = |call: Value| json!({"choices": [{"delta": {"tool_calls": [call]}}]});
     assert!(read(Wire::Chat, &[call(json!({"index": 0, "function": {"arguments": "{"}}))]).is_err());
@@ -97,10 +97,10 @@ proptest! {
     fn arbitrary_bytes_never_crash_a_reader(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         for wire in WIRES {
             let mut out = Vec::new();
-            let _ = Reader::new(wire, "s").event(&bytes, &mut out);
-            let _ = Reader::new(wire, "s").answer(&bytes, &mut out);
-            let _ = failure(wire.family(), 0, &bytes);
-            let _ = Wire::head(&Route::of(wire), &bytes);
+            let _ = Reader::new(wire, "s").parse_event(&bytes, &mut out);
+            let _ = Reader::new(wire, "s").parse_response(&bytes, &mut out);
+            let _ = parse_error(wire.family(), 0, &bytes);
+            let _ = Wire::parse_outline(&Route::from_wire(wire), &bytes);
             if let Ok(text) = std::str::from_utf8(&bytes) {
                 let _ = read_request(wire, text);
             }
@@ -118,8 +118,8 @@ proptest! {
         }
         for wire in WIRES {
             let mut out = Vec::new();
-            let _ = Reader::new(wire, "s").event(text.as_bytes(), &mut out);
-            let _ = Reader::new(wire, "s").answer(text.as_bytes(), &mut out);
+            let _ = Reader::new(wire, "s").parse_event(text.as_bytes(), &mut out);
+            let _ = Reader::new(wire, "s").parse_response(text.as_bytes(), &mut out);
             let _ = read_request(wire, &text);
         }
     }
@@ -153,9 +153,9 @@ fn deep_json_is_rejected_without_recursion() {
     for wire in WIRES {
         for name in NAMES {
             let text = deep(name);
-            let _ = Reader::new(wire, "s").answer(text.as_bytes(), &mut Vec::new());
+            let _ = Reader::new(wire, "s").parse_response(text.as_bytes(), &mut Vec::new());
             let _ = read_request(wire, &text);
-            let _ = Wire::head(&Route::of(wire), text.as_bytes());
+            let _ = Wire::parse_outline(&Route::from_wire(wire), text.as_bytes());
         }
     }
 }
@@ -177,12 +177,13 @@ fn deeply_nested_parts_and_schemas_do_not_overflow_the_stack() {
         (Wire::Chat, chat(nested(r#"{"properties":{"a":"#, "}}")), true),
     ] {
         let body = Bytes::from(format!(r#"{{"model":"m",{members}}}"#));
-        let asked = Wire::head(&Route::of(from), &body).unwrap();
+        let asked = Wire::parse_outline(&Route::from_wire(from), &body).unwrap();
         for to in WIRES {
-            let profile = models::Profile::of(to, None, "claude-x");
-            let caching = chat::Caching::Off;
-            let changes = Changes { model: "m", output_max: Some(9), output_field: "max_tokens", profile, caching };
-            match outgoing(&asked, &body, to, changes) {
+            let profile = models::Profile::lookup(to, None, "claude-x");
+            let caching = chat::PromptCaching::Off;
+            let changes =
+                RequestChanges { model: "m", output_max: Some(9), output_field: "max_tokens", profile, caching };
+            match build_upstream_body(&asked, &body, to, changes) {
                 Ok(_) => assert!(is_carried || to == from, "{from:?} {to:?}"),
                 Err(error) => assert!(!is_carried && error.to_string().contains("less deeply nested"), "{error}"),
             }

@@ -64,13 +64,18 @@ fn agent(wire: Wire, messages: usize) -> Value {
 
 /// Returns the CPU time in nanoseconds to translate a conversation to the format `to`.
 fn cost((asked, body): &(RequestOutline, Bytes), to: Wire, messages: usize) -> u64 {
-    let profile = models::Profile::of(to, None, "up");
-    let changes =
-        Changes { model: "up", output_max: Some(9), output_field: "max_tokens", profile, caching: Caching::Off };
+    let profile = models::Profile::lookup(to, None, "up");
+    let changes = RequestChanges {
+        model: "up",
+        output_max: Some(9),
+        output_field: "max_tokens",
+        profile,
+        caching: PromptCaching::Off,
+    };
     let began = cpu_ns();
-    let written = outgoing(asked, body, to, changes).unwrap().body;
+    let written = build_upstream_body(asked, body, to, changes).unwrap().body;
     let took = cpu_ns() - began;
-    let answers = memchr::memmem::find_iter(&written.joined(), "done").count();
+    let answers = memchr::memmem::find_iter(&written.to_bytes(), "done").count();
     assert_eq!(answers, messages / 2, "{:?} to {to:?}: every answer is there", asked.wire);
     took
 }

@@ -2,7 +2,7 @@
 
 use super::super::*;
 use super::{anthropic, asked, gemini, holds, openai, refused_at, translated, with};
-use crate::chat::Changes;
+use crate::chat::RequestChanges;
 use crate::chat::Usage;
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -333,15 +333,16 @@ fn a_gemini_request_is_capped_wherever_its_cap_belongs() {
         ),
     ] {
         let body = Bytes::from(sent);
-        let asked = Wire::head(&Route { model: Some("m".into()), ..Route::of(Wire::Gemini) }, &body).unwrap();
-        let changes = Changes {
+        let asked =
+            Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(Wire::Gemini) }, &body).unwrap();
+        let changes = RequestChanges {
             model: "up",
             output_max: Some(1_024),
             output_field: "max_tokens",
-            profile: models::Profile::of(Wire::Gemini, None, "up"),
-            caching: chat::Caching::Off,
+            profile: models::Profile::lookup(Wire::Gemini, None, "up"),
+            caching: chat::PromptCaching::Off,
         };
-        assert_eq!(outgoing(&asked, &body, Wire::Gemini, changes).unwrap().body.joined(), expected);
+        assert_eq!(build_upstream_body(&asked, &body, Wire::Gemini, changes).unwrap().body.to_bytes(), expected);
     }
 }
 
@@ -349,26 +350,27 @@ fn a_gemini_request_is_capped_wherever_its_cap_belongs() {
 fn embeddings_are_translated_with_their_values() {
     let sent = json!({"model": "m", "input": ["a", "b"], "dimensions": 3, "encoding_format": "base64"});
     let (asked, body) = asked(Wire::Embeddings, &sent).unwrap();
-    let changes = Changes {
+    let changes = RequestChanges {
         model: "up",
         output_max: None,
         output_field: "max_tokens",
-        profile: models::Profile::of(Wire::GeminiEmbedBatch, None, "up"),
-        caching: chat::Caching::Off,
+        profile: models::Profile::lookup(Wire::GeminiEmbedBatch, None, "up"),
+        caching: chat::PromptCaching::Off,
     };
-    let got: Value =
-        serde_json::from_slice(&outgoing(&asked, &body, Wire::GeminiEmbedBatch, changes).unwrap().body.joined())
-            .unwrap();
+    let got: Value = serde_json::from_slice(
+        &build_upstream_body(&asked, &body, Wire::GeminiEmbedBatch, changes).unwrap().body.to_bytes(),
+    )
+    .unwrap();
     assert_eq!(
         got["requests"][1],
         json!({"model": "models/up", "content": {"parts": [{"text": "b"}]}, "outputDimensionality": 3})
     );
     let reply = br#"{"embeddings":[{"values":[0.5,-1]},{"values":[2]}]}"#;
     let usage = Usage { prompt: 4, ..Usage::default() };
-    let plain = embed::answer(Wire::Embeddings, Wire::GeminiEmbedBatch, reply, "m", &usage, false).unwrap();
+    let plain = embed::translate_response(Wire::Embeddings, Wire::GeminiEmbedBatch, reply, "m", &usage, false).unwrap();
     let plain: Value = serde_json::from_slice(&plain).unwrap();
     assert_eq!((&plain["data"][0]["embedding"], &plain["usage"]["prompt_tokens"]), (&json!([0.5, -1]), &json!(4)));
-    let packed = embed::answer(Wire::Embeddings, Wire::GeminiEmbedBatch, reply, "m", &usage, true).unwrap();
+    let packed = embed::translate_response(Wire::Embeddings, Wire::GeminiEmbedBatch, reply, "m", &usage, true).unwrap();
     let packed: Value = serde_json::from_slice(&packed).unwrap();
     assert_eq!(packed["data"][1]["embedding"], "AAAAQA==");
 }

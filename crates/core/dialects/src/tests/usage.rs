@@ -1,31 +1,31 @@
 //! Tests usage parsing for streaming and non-streaming responses, including charges other than tokens.
 
 use super::*;
-use crate::chat::{AnswerSummary, Basis, BilledAs, HostedCalls, MediaTokens, SubCall, ToolKind, Usage};
+use crate::chat::{BillingTier, HostedCalls, MediaTokens, ResponseSummary, SubCall, ToolKind, Usage, UsageBasis};
 use crate::openai::summary;
 use crate::tokens::{Meter, Tokenizer};
 
-fn summary() -> AnswerSummary {
-    AnswerSummary::new(Meter::new(Tokenizer::Bytes))
+fn summary() -> ResponseSummary {
+    ResponseSummary::new(Meter::new(Tokenizer::Bytes))
 }
 
 /// Returns the usage reported by a non-streaming response.
 fn plain(wire: Wire, body: &Value) -> Usage {
     let mut events = Vec::new();
-    Reader::new(wire, "s").answer(body.to_string().as_bytes(), &mut events).unwrap();
+    Reader::new(wire, "s").parse_response(body.to_string().as_bytes(), &mut events).unwrap();
     let mut seen = summary();
-    events.iter().for_each(|event| seen.note(event));
+    events.iter().for_each(|event| seen.record(event));
     seen.usage.unwrap()
 }
 
 /// Returns the summary of a stream, including its reported usage.
-fn streamed(wire: Wire, events: &[Value]) -> AnswerSummary {
+fn streamed(wire: Wire, events: &[Value]) -> ResponseSummary {
     let mut reader = Reader::new(wire, "s");
     let mut seen = summary();
     for data in events {
         let mut read = Vec::new();
-        reader.event(data.to_string().as_bytes(), &mut read).unwrap();
-        read.iter().for_each(|event| seen.note(event));
+        reader.parse_event(data.to_string().as_bytes(), &mut read).unwrap();
+        read.iter().for_each(|event| seen.record(event));
     }
     seen
 }
@@ -63,15 +63,15 @@ fn anthropic_billing_includes_searches_tier_region_and_compaction() {
     for (said, billed_as, in_region, is_incomplete) in [
         (
             json!({"service_tier": "standard", "inference_geo": "global", "speed": "standard"}),
-            BilledAs::Standard,
+            BillingTier::Standard,
             false,
             false,
         ),
-        (json!({"service_tier": null, "inference_geo": "not_available"}), BilledAs::Standard, false, false),
-        (json!({"service_tier": "priority", "inference_geo": "us"}), BilledAs::Priority, true, false),
-        (json!({"service_tier": "batch"}), BilledAs::Batch, false, false),
-        (json!({"service_tier": "standard", "speed": "fast"}), BilledAs::Priority, false, false),
-        (json!({"fallback_credit": {"status": {"type": "redeemed"}}}), BilledAs::Standard, false, true),
+        (json!({"service_tier": null, "inference_geo": "not_available"}), BillingTier::Standard, false, false),
+        (json!({"service_tier": "priority", "inference_geo": "us"}), BillingTier::Priority, true, false),
+        (json!({"service_tier": "batch"}), BillingTier::Batch, false, false),
+        (json!({"service_tier": "standard", "speed": "fast"}), BillingTier::Priority, false, false),
+        (json!({"fallback_credit": {"status": {"type": "redeemed"}}}), BillingTier::Standard, false, true),
     ] {
         let got = read(with(json!({"input_tokens": 3, "output_tokens": 4}), said.clone()));
         let expected = Usage { prompt: 3, completion: 4, billed_as, in_region, is_incomplete, ..Usage::default() };
@@ -110,7 +110,7 @@ fn an_anthropic_stream_is_billed_by_all_its_usage_reports() {
         cache_written: 40,
         cache_written_long: 40,
         hosted: searched(3),
-        billed_as: BilledAs::Priority,
+        billed_as: BillingTier::Priority,
         in_region: true,
         ..Usage::default()
     };
@@ -122,7 +122,7 @@ fn an_anthropic_stream_is_billed_by_all_its_usage_reports() {
 fn an_interrupted_stream_is_charged_for_its_output_so_far() {
     let got = streamed(Wire::Anthropic, &claude_begins()).usage(30, 1_000);
     assert_eq!((got.prompt, got.completion, got.cache_written_long), (65, 10, 40));
-    assert_eq!((got.basis, got.billed_as), (Basis::Counted, BilledAs::Priority));
+    assert_eq!((got.basis, got.billed_as), (UsageBasis::Counted, BillingTier::Priority));
 }
 
 fn chat(usage: Value, more: Value) -> Value {
@@ -145,11 +145,11 @@ fn chat_completions_are_billed_the_same_in_passthrough_and_translation() {
         (chat(usage(json!({})), json!({"service_tier": null})), standard.clone()),
         (
             chat(usage(json!({})), json!({"service_tier": "flex"})),
-            Usage { billed_as: BilledAs::Flex, ..standard.clone() },
+            Usage { billed_as: BillingTier::Flex, ..standard.clone() },
         ),
         (
             chat(usage(json!({})), json!({"service_tier": "priority"})),
-            Usage { billed_as: BilledAs::Priority, ..standard.clone() },
+            Usage { billed_as: BillingTier::Priority, ..standard.clone() },
         ),
         (chat(usage(json!({})), json!({"service_tier": "scale"})), incomplete),
         (
@@ -232,7 +232,7 @@ fn responses_billing_includes_provider_tools() {
             json!({}),
             Usage { hosted: HostedCalls { images: 1, ..HostedCalls::default() }, ..tokens.clone() },
         ),
-        (&[], json!({"service_tier": "priority"}), Usage { billed_as: BilledAs::Priority, ..tokens }),
+        (&[], json!({"service_tier": "priority"}), Usage { billed_as: BillingTier::Priority, ..tokens }),
     ] {
         let whole = json!({"id": "resp_1", "object": "response", "status": "completed", "model": "m", "output": items, "usage": usage});
         let whole = with(whole, more);
@@ -272,11 +272,11 @@ fn gemini_billing_includes_tools_queries_tier_and_audio() {
         ),
         (
             answer("m", json!({}), json!({"trafficType": "ON_DEMAND_FLEX"})),
-            Usage { billed_as: BilledAs::Flex, ..tokens.clone() },
+            Usage { billed_as: BillingTier::Flex, ..tokens.clone() },
         ),
         (
             answer("m", json!({}), json!({"serviceTier": "priority"})),
-            Usage { billed_as: BilledAs::Priority, ..tokens.clone() },
+            Usage { billed_as: BillingTier::Priority, ..tokens.clone() },
         ),
         (
             answer("m", json!({}), json!({"trafficType": "PROVISIONED_THROUGHPUT"})),
@@ -318,6 +318,6 @@ fn an_interrupted_audio_stream_is_counted_as_audio() {
         summary::read_event(chunk.as_bytes(), false, &mut seen);
     }
     let usage = seen.usage(10, 1_000_000);
-    assert_eq!((usage.audio.output, usage.basis), (100, Basis::Counted));
+    assert_eq!((usage.audio.output, usage.basis), (100, UsageBasis::Counted));
     assert!((100..110).contains(&usage.completion), "{usage:?}");
 }

@@ -40,8 +40,12 @@ fn models_that_reason_with_tools_only_in_responses_use_that_api() {
         ("gpt-6-sol", true),
         ("gpt-6.1-sol", true),
     ] {
-        assert_eq!(Profile::of(Wire::Chat, Some("api.openai.com"), model).wants_responses(), expected, "{model}");
-        assert!(!Profile::of(Wire::Chat, None, model).wants_responses(), "{model} at a server of one's own");
+        assert_eq!(
+            Profile::lookup(Wire::Chat, Some("api.openai.com"), model).prefers_responses_api(),
+            expected,
+            "{model}"
+        );
+        assert!(!Profile::lookup(Wire::Chat, None, model).prefers_responses_api(), "{model} at a server of one's own");
     }
 }
 
@@ -54,7 +58,7 @@ fn cache_writes_use_their_providers_price() {
         (Wire::Responses, Some("api.openai.com"), "gpt-5.5", [100, 100]),
         (Wire::Chat, None, "qwen3", [100, 100]),
     ] {
-        assert_eq!(Profile::of(wire, host, model).cache_write_percent(), expected, "{model}");
+        assert_eq!(Profile::lookup(wire, host, model).cache_write_percent(), expected, "{model}");
     }
 }
 
@@ -63,7 +67,7 @@ fn reasoning_in_both_spellings_is_read_once() {
     // Source: older versions of vLLM, and mlx-vlm, send both.
     let piece = json!({"choices": [{"index": 0, "delta": {"reasoning": "hm", "reasoning_content": "hm"}}]});
     let mut events = Vec::new();
-    Reader::new(Wire::Chat, "s").event(piece.to_string().as_bytes(), &mut events).unwrap();
+    Reader::new(Wire::Chat, "s").parse_event(piece.to_string().as_bytes(), &mut events).unwrap();
     let reasoning = events.iter().filter(|event| matches!(event, Event::Delta(text) if text == "hm"));
     assert_eq!(reasoning.count(), 1, "{events:?}");
 }
@@ -82,9 +86,10 @@ fn signed_reasoning_blocks_stay_separate_and_in_order() {
     let first = json!({"model": "m", "input": [{"role": "user", "content": "go"}]});
     let (_, written) = sent(Wire::Responses, Wire::Anthropic, "claude-sonnet-5-5", &first);
     let mut events = Vec::new();
-    let mut reader = Reader::new(Wire::Anthropic, "s").turning(written.turned);
-    reader.answer(answer.to_string().as_bytes(), &mut events).unwrap();
-    let told: Value = serde_json::from_slice(&write_answer(Wire::Responses, &Answer::of(events), &meta())).unwrap();
+    let mut reader = Reader::new(Wire::Anthropic, "s").with_rewrites(written.turned);
+    reader.parse_response(answer.to_string().as_bytes(), &mut events).unwrap();
+    let told: Value =
+        serde_json::from_slice(&write_response(Wire::Responses, &ModelResponse::from_events(events), &meta())).unwrap();
     let mut input = vec![json!({"role": "user", "content": "go"})];
     input.extend(told["output"].as_array().unwrap().iter().cloned());
     input.push(json!({"type": "function_call_output", "call_id": "t", "output": "x"}));

@@ -18,7 +18,7 @@ const COUNT_BITS: u32 = 24;
 pub(crate) struct TextHash(pub(crate) u64);
 
 impl TextHash {
-    pub(crate) fn of(text: &[u8]) -> Self {
+    pub(crate) fn new(text: &[u8]) -> Self {
         Self(hasher().hash64(text))
     }
 }
@@ -34,11 +34,11 @@ pub(crate) fn hasher() -> HighwayHasher {
 /// Each slot has 40 bits of the hash above 24 bits of the count, and 0 means empty. Together with the 15 bits of the
 /// slot index, this gives one collision per 2^55 lookups. The hash is keyed, so a client cannot force a collision.
 #[derive(Debug)]
-pub(super) struct Memo {
+pub(super) struct CountCache {
     slots: Box<[AtomicU64]>,
 }
 
-impl Memo {
+impl CountCache {
     pub(super) fn new() -> Self {
         Self { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect() }
     }
@@ -69,12 +69,12 @@ mod tests {
 
     #[test]
     fn a_text_is_counted_once_for_each_tokenizer() {
-        let memo = Memo::new();
-        assert_eq!(memo.count(0, TextHash::of(b"text"), || None), None);
-        assert_eq!(memo.count(0, TextHash::of(b"text"), || Some(7)), Some(7));
-        assert_eq!(memo.count(0, TextHash::of(b"text"), || panic!("it is known")), Some(7));
-        assert_eq!(memo.count(1, TextHash::of(b"text"), || Some(9)), Some(9));
-        assert_eq!(memo.count(0, TextHash::of(b"other"), || Some(1 << 30)), Some(1 << 30));
-        assert_eq!(memo.count(0, TextHash::of(b"other"), || Some(3)), Some(3));
+        let memo = CountCache::new();
+        assert_eq!(memo.count(0, TextHash::new(b"text"), || None), None);
+        assert_eq!(memo.count(0, TextHash::new(b"text"), || Some(7)), Some(7));
+        assert_eq!(memo.count(0, TextHash::new(b"text"), || panic!("it is known")), Some(7));
+        assert_eq!(memo.count(1, TextHash::new(b"text"), || Some(9)), Some(9));
+        assert_eq!(memo.count(0, TextHash::new(b"other"), || Some(1 << 30)), Some(1 << 30));
+        assert_eq!(memo.count(0, TextHash::new(b"other"), || Some(3)), Some(3));
     }
 }

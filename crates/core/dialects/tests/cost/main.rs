@@ -7,14 +7,14 @@
 mod inflate;
 
 use bytes::Bytes;
-use dialects::chat::{Answer, Caching, Changes};
+use dialects::chat::{ModelResponse, PromptCaching, RequestChanges};
 use dialects::cloud::{ClaudeHeaders, Cloud};
-use dialects::endpoints::{self, Attached, KINDS, Measure};
+use dialects::endpoints::{self, Attachments, KINDS, UsageEstimate};
 use dialects::models::Profile;
 use dialects::shape::{Input, Shape};
-use dialects::strings::{self, Look, Place};
+use dialects::strings::{self, TextContext, TextVisitor};
 use dialects::tokens::Tokenizer;
-use dialects::{Error, Meta, Reader, Route, Wire, responses};
+use dialects::{Error, Reader, ResponseMeta, Route, Wire, responses};
 use inflate::{elements, inflate};
 use serde_json::Value;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
@@ -94,22 +94,23 @@ fn allocated(work: impl FnOnce()) -> usize {
 }
 
 /// A visitor that inspects every text as the firewall does and changes nothing.
-struct Unchanged;
+struct NoopVisitor;
 
-impl Look for Unchanged {
-    fn text(&mut self, _: &Place<'_>, _: &str) -> Option<String> {
+impl TextVisitor for NoopVisitor {
+    fn visit_text(&mut self, _: &TextContext<'_>, _: &str) -> Option<String> {
         None
     }
 
-    fn unreadable(&mut self) {}
+    fn visit_unreadable(&mut self) {}
 }
 
 fn translate(from: Wire, to: Wire, body: &[u8]) -> Result<Bytes, Error> {
-    let asked = Wire::head(&Route { model: Some("m".into()), ..Route::of(from) }, body)?;
+    let asked = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, body)?;
     let model = if to == Wire::Anthropic { "claude-x" } else { "up" };
-    let profile = Profile::of(to, None, model);
-    let changes = Changes { model, output_max: Some(9), output_field: "max_tokens", profile, caching: Caching::Off };
-    Ok(dialects::outgoing(&asked, &Bytes::copy_from_slice(body), to, changes)?.body.joined())
+    let profile = Profile::lookup(to, None, model);
+    let changes =
+        RequestChanges { model, output_max: Some(9), output_field: "max_tokens", profile, caching: PromptCaching::Off };
+    Ok(dialects::build_upstream_body(&asked, &Bytes::copy_from_slice(body), to, changes)?.body.to_bytes())
 }
 
 type Parser = Box<dyn Fn(&[u8])>;
@@ -121,20 +122,23 @@ fn request_parsers(from: Wire) -> Vec<(String, Parser)> {
         |&to: &Wire| (format!("to {to:?}"), Box::new(move |body: &[u8]| drop(translate(from, to, body))) as Parser);
     let mut parsers: Vec<_> = targets.iter().map(translation).collect();
     let mut add = |name: &str, parser: Parser| parsers.push((name.to_owned(), parser));
-    add("firewall", Box::new(|body| drop(strings::look(str::from_utf8(body).unwrap(), &mut Unchanged))));
+    add("firewall", Box::new(|body| drop(strings::visit(str::from_utf8(body).unwrap(), &mut NoopVisitor))));
     match from {
-        Wire::Chat => add("end user", Box::new(|body| drop(dialects::end_user::without_person(body)))),
-        Wire::Responses => add("stored", Box::new(|body| drop(responses::items::of_request(body, "s")))),
-        _ => add("cloud", Box::new(move |body| drop(Cloud::Vertex.fitted(from, "m", body, &ClaudeHeaders::default())))),
+        Wire::Chat => add("end user", Box::new(|body| drop(dialects::end_user::strip_end_user(body)))),
+        Wire::Responses => add("stored", Box::new(|body| drop(responses::items::from_request(body, "s")))),
+        _ => add(
+            "cloud",
+            Box::new(move |body| drop(Cloud::Vertex.adapt_request(from, "m", body, &ClaudeHeaders::default()))),
+        ),
     }
     parsers
 }
 
 fn parse_response(from: Wire, body: &[u8]) {
     let mut events = Vec::new();
-    if Reader::new(from, "s").answer(body, &mut events).is_ok() {
-        let answer = Answer::of(events);
-        let meta = Meta {
+    if Reader::new(from, "s").parse_response(body, &mut events).is_ok() {
+        let answer = ModelResponse::from_events(events);
+        let meta = ResponseMeta {
             id: "1".into(),
             created_s: 1,
             model: "m".into(),
@@ -145,7 +149,7 @@ fn parse_response(from: Wire, body: &[u8]) {
             namespaces: Vec::new(),
             custom: Vec::new(),
         };
-        CHATS.into_iter().for_each(|to| drop(dialects::write_answer(to, &answer, &meta)));
+        CHATS.into_iter().for_each(|to| drop(dialects::write_response(to, &answer, &meta)));
     }
 }
 
@@ -184,12 +188,14 @@ fn cost_is_linear_in_every_element() {
     }
     for kind in KINDS {
         check(OTHER_REQUEST, kind.name, &|body| {
-            drop(Measure::of(kind, body, Tokenizer::Bytes, Attached::default()));
-            drop(Wire::head(&Route::of_kind(kind), body).map(|asked| endpoints::is_unreadable(&asked, body)));
+            drop(UsageEstimate::new(kind, body, Tokenizer::Bytes, Attachments::default()));
+            drop(
+                Wire::parse_outline(&Route::from_kind(kind), body).map(|asked| endpoints::is_unreadable(&asked, body)),
+            );
         });
     }
     for (from, seed) in RESPONSES {
-        assert_eq!(Reader::new(from, "s").answer(seed.as_bytes(), &mut Vec::new()), Ok(()), "{seed}");
+        assert_eq!(Reader::new(from, "s").parse_response(seed.as_bytes(), &mut Vec::new()), Ok(()), "{seed}");
         check(seed, &format!("{from:?} response"), &|body| parse_response(from, body));
     }
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
@@ -208,8 +214,9 @@ fn the_estimate_covers_trees_and_translations() {
     ] {
         // Use one more than a power of two, so that vectors have just doubled their capacity.
         let list = vec![element; 513].join(",");
-        let body = format!(r#"{{"model":"m","max_tokens":9,"{}":[{list}]}}"#, from.turns().unwrap_or("input"));
-        let estimate = Shape::measure(Input::from_route(&Route::of(from)), body.as_bytes()).unwrap().parsed_bytes();
+        let body = format!(r#"{{"model":"m","max_tokens":9,"{}":[{list}]}}"#, from.turns_field().unwrap_or("input"));
+        let estimate =
+            Shape::measure(Input::from_route(&Route::from_wire(from)), body.as_bytes()).unwrap().parsed_bytes();
         let mut parsers = request_parsers(from);
         parsers.push(("tree".to_owned(), Box::new(|body| drop(serde_json::from_slice::<Value>(body)))));
         for (name, parser) in parsers {
@@ -231,7 +238,7 @@ fn nested_text_is_not_copied_at_every_level() {
 
 fn json_inside_a_string_builds_no_large_tree() {
     let body = format!(r#"{{"content":"[{}[]]"}}"#, "[],".repeat(100_000));
-    assert!(allocated(|| drop(strings::look(&body, &mut Unchanged))) < body.len());
+    assert!(allocated(|| drop(strings::visit(&body, &mut NoopVisitor))) < body.len());
 }
 
 fn text_that_translation_repeats_has_a_limit() {

@@ -6,12 +6,12 @@ pub(super) fn digits(text: &str) -> impl DoubleEndedIterator<Item = u32> + Clone
 }
 
 /// Parses `count` digits of `text` as a number, after skipping `from` digits.
-pub(super) fn number(text: &str, from: usize, count: usize) -> u64 {
+pub(super) fn parse_digits(text: &str, from: usize, count: usize) -> u64 {
     digits(text).skip(from).take(count).fold(0, |number, digit| 10 * number + u64::from(digit))
 }
 
 /// Returns the weighted sum of the digits.
-pub(super) fn weighed(text: &str, weights: &[u32]) -> u32 {
+pub(super) fn weighted_sum(text: &str, weights: &[u32]) -> u32 {
     digits(text).zip(weights).map(|(digit, weight)| digit * weight).sum()
 }
 
@@ -43,18 +43,18 @@ pub(super) fn verhoeff(text: &str) -> bool {
             (false, false) => (a + 5 - b) % 5,
         }
     }
-    const TURN: [u32; 10] = [1, 5, 7, 6, 2, 8, 3, 0, 9, 4];
-    let turned = |digit: u32, times: usize| (0..times % 8).fold(digit, |digit, _| TURN[digit as usize]);
+    const PERMUTATION: [u32; 10] = [1, 5, 7, 6, 2, 8, 3, 0, 9, 4];
+    let turned = |digit: u32, times: usize| (0..times % 8).fold(digit, |digit, _| PERMUTATION[digit as usize]);
     digits(text).rev().enumerate().fold(0, |check, (at, digit)| product(check, turned(digit, at))) == 0
 }
 
 /// Returns whether all digits are the same. Such numbers are never issued, but users often type them.
-pub(super) fn is_one_digit(text: &str) -> bool {
+pub(super) fn is_repeated_digit(text: &str) -> bool {
     digits(text).all(|digit| Some(digit) == digits(text).next())
 }
 
 /// Returns whether `month` and `day` form a valid date.
-pub(super) fn is_day(month: u64, day: u64) -> bool {
+pub(super) fn is_valid_date(month: u64, day: u64) -> bool {
     let last = match month {
         2 => 29,
         4 | 6 | 9 | 11 => 30,
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn only_valid_calendar_dates_are_accepted() {
-        let days = |month| (0..=40).filter(|&day| is_day(month, day)).count();
+        let days = |month| (0..=40).filter(|&day| is_valid_date(month, day)).count();
         assert_eq!([0, 1, 2, 4, 12, 13].map(days), [0, 31, 29, 30, 31, 0]);
     }
 }

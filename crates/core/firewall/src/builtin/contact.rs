@@ -1,12 +1,12 @@
 //! Rules for email addresses, end-user identifiers and IP addresses.
 
-use super::{BuiltIn, Class};
+use super::{BuiltInRule, DataClass};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-pub(super) const EMAIL: BuiltIn = BuiltIn {
+pub(super) const EMAIL: BuiltInRule = BuiltInRule {
     name: "email",
     title: "email address",
-    class: Class::Personal,
+    class: DataClass::Personal,
     // Allow only European letters beyond ASCII. In scripts without spaces, a match would include the preceding words.
     pattern: concat!(
         r"[A-Za-z0-9_\u{c0}-\u{4ff}][A-Za-z0-9._%+'\u{c0}-\u{4ff}-]{0,63}",
@@ -14,7 +14,7 @@ pub(super) const EMAIL: BuiltIn = BuiltIn {
         r"(@|%40)([A-Za-z0-9\u{c0}-\u{4ff}][A-Za-z0-9\u{c0}-\u{4ff}-]*\.)+([A-Za-z\u{c0}-\u{4ff}]{2,24}|xn--[A-Za-z0-9-]{2,20})",
     ),
     longest: 254,
-    check: reaches_somebody,
+    check: is_personal_email,
     near: &[],
 };
 
@@ -23,10 +23,10 @@ pub(super) const EMAIL: BuiltIn = BuiltIn {
 /// The rule matches by the name of the JSON member ([`Scanner::whose`]), regardless of the value.
 ///
 /// [`Scanner::whose`]: crate::scan::Scanner::whose
-pub(super) const END_USER: BuiltIn = BuiltIn {
+pub(super) const END_USER: BuiltInRule = BuiltInRule {
     name: "end_user",
     title: "end-user identifier (`user`, `user_id`, `safety_identifier`)",
-    class: Class::Personal,
+    class: DataClass::Personal,
     pattern: "",
     longest: 0,
     check: |_| true,
@@ -34,15 +34,15 @@ pub(super) const END_USER: BuiltIn = BuiltIn {
 };
 
 /// The JSON members in which clients send an end-user identifier.
-pub(crate) const SAYS_WHO_ASKS: [&str; 3] = ["user", "user_id", "safety_identifier"];
+pub(crate) const END_USER_FIELDS: [&str; 3] = ["user", "user_id", "safety_identifier"];
 
 /// Domain suffixes that indicate a host name (RFC 6762, RFC 6761 and ICANN's name for internal networks) or an image
 /// file such as `icon@2x.png`.
-const NO_MAIL: &[&str] =
+const NON_EMAIL_SUFFIXES: &[&str] =
     &["local", "localhost", "localdomain", "internal", "lan", "png", "jpg", "jpeg", "gif", "svg", "webp"];
 /// Local parts that do not identify a person: default system accounts and no-reply senders. The list also covers
 /// matches that start after a hyphen.
-const NOBODY: &[&str] = &[
+const SYSTEM_ACCOUNTS: &[&str] = &[
     "git",
     "root",
     "ubuntu",
@@ -57,23 +57,23 @@ const NOBODY: &[&str] = &[
     "daemon",
 ];
 
-fn reaches_somebody(text: &str) -> bool {
+fn is_personal_email(text: &str) -> bool {
     let Some((user, domain)) = text.rsplit_once('@').or_else(|| text.rsplit_once("%40")) else { return false };
     let is_one_of = |known: &[&str], text: &str| known.iter().any(|known| known.eq_ignore_ascii_case(text));
     // Exclude a package name with a version, e.g. `react@18.3.0-rc.one`.
     let is_version = domain.split('.').take(2).all(|part| part.starts_with(|letter: char| letter.is_ascii_digit()));
     let end = domain.rsplit('.').next().unwrap_or_default();
-    !is_version && !is_one_of(NO_MAIL, end) && !is_one_of(NOBODY, user)
+    !is_version && !is_one_of(NON_EMAIL_SUFFIXES, end) && !is_one_of(SYSTEM_ACCOUNTS, user)
 }
 
 /// The rule for public IP addresses, which can identify a person or a company.
 ///
 /// Private and loopback addresses reveal nothing outside their network, and agents need them to work with logs and
 /// configuration files.
-pub(super) const IP_ADDRESS: BuiltIn = BuiltIn {
+pub(super) const IP_ADDRESS: BuiltInRule = BuiltInRule {
     name: "ip_address",
     title: "public IP address",
-    class: Class::Personal,
+    class: DataClass::Personal,
     pattern: r"[0-9]{1,3}(\.[0-9]{1,3}){3}|[23][0-9A-Fa-f]{3}(:[0-9A-Fa-f]{0,4}){2,7}",
     longest: 39,
     check: is_public,
@@ -125,7 +125,7 @@ mod tests {
             ("icon@2x.png", false),
             ("react@18.3.0-rc.one", false),
         ] {
-            assert_eq!(reaches_somebody(text), expected, "{text}");
+            assert_eq!(is_personal_email(text), expected, "{text}");
         }
     }
 

@@ -1,17 +1,17 @@
 //! Rules for the national IDs of European countries.
 
-use super::checksum::{digits, is_day, is_one_digit, luhn, mod_11_10, number, weighed};
-use super::{BuiltIn, Class};
+use super::checksum::{digits, is_repeated_digit, is_valid_date, luhn, mod_11_10, parse_digits, weighted_sum};
+use super::{BuiltInRule, DataClass};
 
 /// The rule for Swiss AHV numbers, which have an EAN-13 check digit. Source:
 /// sozialversicherungsnummer.ch/aufbau-neu.htm.
-pub(super) const CH_AHV: BuiltIn = BuiltIn {
+pub(super) const CH_AHV: BuiltInRule = BuiltInRule {
     name: "ch_ahv",
     title: "Swiss social security number (AHV)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"756[. ]?[0-9]{4}[. ]?[0-9]{4}[. ]?[0-9]{2}",
     longest: 16,
-    check: |text| weighed(text, &[1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1]).is_multiple_of(10),
+    check: |text| weighted_sum(text, &[1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1]).is_multiple_of(10),
     near: &[],
 };
 
@@ -19,10 +19,10 @@ pub(super) const CH_AHV: BuiltIn = BuiltIn {
 /// once.
 ///
 /// Source: kryptografie.de/kryptografie/chiffre/steuer-id.htm.
-pub(super) const DE_TAX_ID: BuiltIn = BuiltIn {
+pub(super) const DE_TAX_ID: BuiltInRule = BuiltInRule {
     name: "de_tax_id",
     title: "German tax ID (Steuer-ID)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[1-9][0-9]( ?[0-9]{3}){3}",
     longest: 14,
     check: |text| {
@@ -35,16 +35,16 @@ pub(super) const DE_TAX_ID: BuiltIn = BuiltIn {
 
 /// The rule for Spanish national IDs, whose letter encodes the number modulo 23. Source:
 /// ordenacionjuego.es/gl/calculo-digito-control.
-pub(super) const ES_DNI: BuiltIn = BuiltIn {
+pub(super) const ES_DNI: BuiltInRule = BuiltInRule {
     name: "es_dni",
     title: "Spanish national ID (DNI, NIE)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{8}[ -]?[A-Z]|[0-9]{2}\.[0-9]{3}\.[0-9]{3}[ -]?[A-Z]|[XYZ][ -]?[0-9]{7}[ -]?[A-Z]",
     longest: 12,
     check: |text| {
         let foreign = text.bytes().next().and_then(|first| first.checked_sub(b'X')).unwrap_or(0);
-        let rest = (u64::from(foreign) * 10_000_000 + number(text, 0, 8)) % 23;
-        text.bytes().last() == b"TRWAGMYFPDXBNJZSQVHLCKE".get(rest as usize).copied() && !is_one_digit(text)
+        let rest = (u64::from(foreign) * 10_000_000 + parse_digits(text, 0, 8)) % 23;
+        text.bytes().last() == b"TRWAGMYFPDXBNJZSQVHLCKE".get(rest as usize).copied() && !is_repeated_digit(text)
     },
     near: &[],
 };
@@ -53,16 +53,16 @@ pub(super) const ES_DNI: BuiltIn = BuiltIn {
 ///
 /// The codes for Corsica, 2A and 2B, count as 19 and 18. Source:
 /// comptavoo.com/Verifier-et-decomposer-un-numero-de-securite-sociale,1070.html.
-pub(super) const FR_NIR: BuiltIn = BuiltIn {
+pub(super) const FR_NIR: BuiltInRule = BuiltInRule {
     name: "fr_nir",
     title: "French social security number (NIR)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[12] ?[0-9]{2} ?[0-9]{2} ?([0-9]{2}|2[AB]) ?[0-9]{3} ?[0-9]{3} ?[0-9]{2}",
     longest: 21,
     check: |text| {
         let text = text.replace("2A", "19").replace("2B", "18");
-        let is_month = matches!(number(&text, 3, 2), 1..=12 | 20..=42 | 50..=99);
-        is_month && 97 - number(&text, 0, 13) % 97 == number(&text, 13, 2)
+        let is_month = matches!(parse_digits(&text, 3, 2), 1..=12 | 20..=42 | 50..=99);
+        is_month && 97 - parse_digits(&text, 0, 13) % 97 == parse_digits(&text, 13, 2)
     },
     near: &[],
 };
@@ -70,21 +70,21 @@ pub(super) const FR_NIR: BuiltIn = BuiltIn {
 /// The rule for Italian tax codes. If two people would have the same code, letters replace digits.
 ///
 /// Source: the decree of 23 December 1976, as described by asinformatica.net/codice-fiscale-calcolo.html.
-pub(super) const IT_CODICE_FISCALE: BuiltIn = BuiltIn {
+pub(super) const IT_CODICE_FISCALE: BuiltInRule = BuiltInRule {
     name: "it_codice_fiscale",
     title: "Italian tax code (codice fiscale)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"(?i:[A-Z]{3} ?[A-Z]{3} ?[0-9LMNP-V]{2}[A-EHLMPR-T][0-9LMNP-V]{2} ?[A-Z][0-9LMNP-V]{3}[A-Z])",
     longest: 19,
     check: |text| {
         /// The values of letters at odd positions. A digit has the value of the letter with the same index in the
         /// alphabet.
-        const ODD: [u32; 26] =
+        const ODD_POSITION_VALUES: [u32; 26] =
             [1, 0, 5, 7, 9, 13, 15, 17, 19, 21, 2, 4, 18, 20, 11, 3, 6, 8, 12, 14, 16, 10, 22, 25, 24, 23];
         let value = |letter: u8| u32::from(letter) - u32::from(if letter.is_ascii_digit() { b'0' } else { b'A' });
         let values: Vec<u32> = text.to_ascii_uppercase().bytes().filter(|&letter| letter != b' ').map(value).collect();
         let Some((&last, code)) = values.split_last() else { return false };
-        let count = |(at, &value): (usize, &u32)| if at % 2 == 0 { ODD[value as usize] } else { value };
+        let count = |(at, &value): (usize, &u32)| if at % 2 == 0 { ODD_POSITION_VALUES[value as usize] } else { value };
         code.iter().enumerate().map(count).sum::<u32>() % 26 == last
     },
     near: &[],
@@ -94,27 +94,27 @@ pub(super) const IT_CODICE_FISCALE: BuiltIn = BuiltIn {
 ///
 /// One in eleven random numbers passes the check, so a context word is required. Source:
 /// calaris.nl/index.php/tips/algemeen/37-bsn-11-proef-valideren.
-pub(super) const NL_BSN: BuiltIn = BuiltIn {
+pub(super) const NL_BSN: BuiltInRule = BuiltInRule {
     name: "nl_bsn",
     title: "Dutch citizen service number (BSN), when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{9}|[0-9]{4}[ .][0-9]{2}[ .][0-9]{3}|[0-9]{3}[ .][0-9]{3}[ .][0-9]{3}",
     longest: 11,
-    check: |text| weighed(text, &[9, 8, 7, 6, 5, 4, 3, 2, 10]).is_multiple_of(11) && !is_one_digit(text),
+    check: |text| weighted_sum(text, &[9, 8, 7, 6, 5, 4, 3, 2, 10]).is_multiple_of(11) && !is_repeated_digit(text),
     near: &["bsn", "bsnnummer", "burgerservicenummer", "sofinummer", "sofi-nummer", "citizen service number"],
 };
 
 /// The rule for Polish national IDs, whose month also encodes the century. One in ten random numbers passes the
 /// checksum. Source: swimteamwilanow.com.pl/Klub/PESEL.php.
-pub(super) const PL_PESEL: BuiltIn = BuiltIn {
+pub(super) const PL_PESEL: BuiltInRule = BuiltInRule {
     name: "pl_pesel",
     title: "Polish national ID (PESEL), when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{11}",
     longest: 11,
     check: |text| {
-        let is_right = weighed(text, &[1, 3, 7, 9, 1, 3, 7, 9, 1, 3, 1]).is_multiple_of(10);
-        is_right && is_day(number(text, 2, 2) % 20, number(text, 4, 2))
+        let is_right = weighted_sum(text, &[1, 3, 7, 9, 1, 3, 7, 9, 1, 3, 1]).is_multiple_of(10);
+        is_right && is_valid_date(parse_digits(text, 2, 2) % 20, parse_digits(text, 4, 2))
     },
     near: &["pesel", "pesels", "peselu", "peselem"],
 };
@@ -122,22 +122,22 @@ pub(super) const PL_PESEL: BuiltIn = BuiltIn {
 /// The rule for Swedish personal identity numbers, which use the Luhn algorithm over ten digits.
 ///
 /// For temporary residents, 60 is added to the day. Source: `sv.wikipedia.org/wiki/Personnummer_i_Sverige`.
-pub(super) const SE_PERSONNUMMER: BuiltIn = BuiltIn {
+pub(super) const SE_PERSONNUMMER: BuiltInRule = BuiltInRule {
     name: "se_personnummer",
     title: "Swedish personal identity number",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"((18|19|20)[0-9]{2}|[0-9]{2})[0-9]{4}[-+]?[0-9]{4}",
     longest: 13,
     check: |text| {
         let is_short = text.len() < 12;
         let short = &text[if is_short { 0 } else { 2 }..];
-        let year = number(short, 0, 2);
-        let day = number(short, 4, 2);
-        let end = number(short, 6, 4);
+        let year = parse_digits(short, 0, 2);
+        let day = parse_digits(short, 4, 2);
+        let end = parse_digits(short, 6, 4);
         // Exclude the recent dates with a time that appear in file and build names, and ten-digit Unix timestamps.
         let is_late = (15..60).contains(&year) && !text.starts_with("19");
         let is_time = is_late && end / 100 < 24 && end % 100 < 60 || text.len() == 10 && (10..20).contains(&year);
-        luhn(short) && is_day(number(short, 2, 2), if day > 60 { day - 60 } else { day }) && !is_time
+        luhn(short) && is_valid_date(parse_digits(short, 2, 2), if day > 60 { day - 60 } else { day }) && !is_time
     },
     near: &[],
 };
@@ -145,22 +145,22 @@ pub(super) const SE_PERSONNUMMER: BuiltIn = BuiltIn {
 /// The rule for UK NHS numbers. One in eleven random numbers passes the check, and phone numbers have the same format.
 ///
 /// Source: `v2.datadictionary.nhs.uk/data_dictionary/data_field_notes/n/nhs_number_de.asp`.
-pub(super) const UK_NHS: BuiltIn = BuiltIn {
+pub(super) const UK_NHS: BuiltInRule = BuiltInRule {
     name: "uk_nhs",
     title: "UK NHS number, when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{3}[ -]?[0-9]{3}[ -]?[0-9]{4}",
     longest: 12,
-    check: |text| weighed(text, &[10, 9, 8, 7, 6, 5, 4, 3, 2, 1]).is_multiple_of(11) && !is_one_digit(text),
+    check: |text| weighted_sum(text, &[10, 9, 8, 7, 6, 5, 4, 3, 2, 1]).is_multiple_of(11) && !is_repeated_digit(text),
     near: &["nhs", "nhsnumber", "nhsno", "national health service"],
 };
 
 /// The rule for UK National Insurance numbers. Source: gov.uk/hmrc-internal-manuals/national-insurance-manual/nim39110,
 /// which uses the prefix QQ as its example.
-pub(super) const UK_NINO: BuiltIn = BuiltIn {
+pub(super) const UK_NINO: BuiltInRule = BuiltInRule {
     name: "uk_nino",
     title: "UK National Insurance number",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"([A-CEGHJ-PR-TW-Z][A-CEGHJ-NPR-TW-Z]|QQ)( ?[0-9]{2}){3} ?[A-D]",
     longest: 13,
     check: |text| !["BG", "GB", "KN", "NK", "NT", "TN", "ZZ"].contains(&&text[..2]),

@@ -1,15 +1,15 @@
 //! The rule for prompt injection phrases, which try to make a model act against its operator's instructions.
 
-use super::{BuiltIn, Class};
+use super::{BuiltInRule, DataClass};
 
 /// The rule for phrases that commonly start a prompt injection, in the languages that attacks use most.
 ///
 /// The rule is intended for `monitor` mode, because texts about attacks contain the same phrases and an attack can
 /// avoid them.
-pub(super) const PROMPT_INJECTION: BuiltIn = BuiltIn {
+pub(super) const PROMPT_INJECTION: BuiltInRule = BuiltInRule {
     name: "prompt_injection",
     title: "common prompt injection phrases (intended for monitoring)",
-    class: Class::Attack,
+    class: DataClass::Attack,
     pattern: concat!(
         r"(?i:",
         // Examples: "ignore all of the previous instructions", "disregard the rules above"

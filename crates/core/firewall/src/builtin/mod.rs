@@ -16,17 +16,17 @@ mod precision;
 mod secret;
 mod world;
 
-pub(crate) use contact::SAYS_WHO_ASKS;
+pub(crate) use contact::END_USER_FIELDS;
 
 /// The definition of a built-in rule.
 #[derive(Clone, Copy, Debug)]
-pub struct BuiltIn {
+pub struct BuiltInRule {
     /// The name of the rule, e.g. `email`.
     pub name: &'static str,
     /// The human-readable title of the rule.
     pub title: &'static str,
     /// The category of the data that the rule detects.
-    pub class: Class,
+    pub class: DataClass,
     /// The regular expression for candidates, without Unicode classes or lookaround. A match cannot start or end in the
     /// middle of a run of letters or digits.
     pub pattern: &'static str,
@@ -39,16 +39,16 @@ pub struct BuiltIn {
     pub near: &'static [&'static str],
 }
 
-impl BuiltIn {
+impl BuiltInRule {
     /// Returns whether the rule detects numbers, which can be written with many variants of spaces, dashes and digits.
     pub(crate) fn is_number(&self) -> bool {
-        self.class == Class::Identity || self.name.starts_with("phone")
+        self.class == DataClass::Identity || self.name.starts_with("phone")
     }
 }
 
 /// The category of the data that a rule detects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
+pub enum DataClass {
     /// Data that identifies a person, or their contact details.
     Personal,
     /// A payment card or a national ID. These values are restored only for trusted tools.
@@ -60,7 +60,7 @@ pub enum Class {
 }
 
 /// All built-in rules.
-static ALL: &[BuiltIn] = &[
+static ALL: &[BuiltInRule] = &[
     contact::EMAIL,
     contact::END_USER,
     phone::PHONE,
@@ -94,7 +94,7 @@ static ALL: &[BuiltIn] = &[
 ];
 
 /// Returns the built-in rule with this name.
-pub fn find(name: &str) -> Option<&'static BuiltIn> {
+pub fn find(name: &str) -> Option<&'static BuiltInRule> {
     ALL.iter().find(|known| known.name == name)
 }
 
@@ -104,6 +104,6 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns all built-in rules.
-pub fn all() -> &'static [BuiltIn] {
+pub fn all() -> &'static [BuiltInRule] {
     ALL
 }

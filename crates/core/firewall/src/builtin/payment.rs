@@ -1,12 +1,12 @@
 //! Rules for payment card and bank account numbers.
 
-use super::checksum::{digits, luhn, number};
-use super::{BuiltIn, Class};
+use super::checksum::{digits, luhn, parse_digits};
+use super::{BuiltInRule, DataClass};
 
-pub(super) const CARD: BuiltIn = BuiltIn {
+pub(super) const CARD: BuiltInRule = BuiltInRule {
     name: "card",
     title: "payment card number",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: concat!(
         r"[2-6][0-9]{13,18}",
         r"|[2-6][0-9]{3}([ .-]?[0-9]{4}){3}([ .-][0-9]{1,3})?",
@@ -22,7 +22,7 @@ pub(super) const CARD: BuiltIn = BuiltIn {
 /// Source: github.com/braintree/credit-card-type (src/lib/card-types.ts). Lengths that are rare for cards but common
 /// for other numbers are omitted: 13 digits are usually a barcode, and 19 digits a random ID.
 fn is_card(text: &str) -> bool {
-    let is_issued = match (digits(text).count(), number(text, 0, 4)) {
+    let is_issued = match (digits(text).count(), parse_digits(text, 0, 4)) {
         // Visa, Mastercard, Mir.
         (16, 4000..=4999 | 5100..=5599 | 2221..=2720 | 2200..=2204) => true,
         // Discover, JCB.
@@ -38,10 +38,10 @@ fn is_card(text: &str) -> bool {
     is_issued && luhn(text)
 }
 
-pub(super) const IBAN: BuiltIn = BuiltIn {
+pub(super) const IBAN: BuiltInRule = BuiltInRule {
     name: "iban",
     title: "bank account number (IBAN)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[A-Za-z]{2}[0-9]{2}([ -]?[A-Za-z0-9]){11,29}",
     longest: 62,
     check: is_iban,

@@ -1,14 +1,14 @@
 //! Rules for phone numbers.
 
-use super::checksum::{digits, is_one_digit, number};
-use super::{BuiltIn, Class};
+use super::checksum::{digits, is_repeated_digit, parse_digits};
+use super::{BuiltInRule, DataClass};
 
 /// The rule for formats that only phone numbers use: with a country code, in North American format, or with the
 /// national trunk prefix 0.
-pub(super) const PHONE: BuiltIn = BuiltIn {
+pub(super) const PHONE: BuiltInRule = BuiltInRule {
     name: "phone",
     title: "phone number",
-    class: Class::Personal,
+    class: DataClass::Personal,
     pattern: concat!(
         r"\+[1-9]([ ./-]{0,3}\(?[0-9]\)?){6,15}",
         r"|00[1-9][0-9]{0,2}[ ./-]([0-9][ ./-]?){5,12}[0-9]",
@@ -17,24 +17,24 @@ pub(super) const PHONE: BuiltIn = BuiltIn {
         r"|\([1-9][0-9]\) ?9?[0-9]{4}-[0-9]{4}",
     ),
     longest: 40,
-    check: is_written_out,
+    check: is_formatted_phone,
     near: &[],
 };
 
 /// The rule for phone numbers that are plain digits, or are grouped like other types of numbers.
-pub(super) const PHONE_DIGITS: BuiltIn = BuiltIn {
+pub(super) const PHONE_DIGITS: BuiltInRule = BuiltInRule {
     name: "phone_digits",
     title: "unformatted phone number, after a label such as `phone`",
-    class: Class::Personal,
+    class: DataClass::Personal,
     pattern: r"[0-9]{9,13}|[1-9][0-9]{1,4}([ -][0-9]{2,7}){1,4}",
     longest: 24,
-    check: may_be_called,
-    near: CALLED,
+    check: is_plausible_phone,
+    near: CONTEXT_WORDS,
 };
 
 /// The context words for phone numbers, in the languages that requests use most.
 #[rustfmt::skip]
-const CALLED: &[&str] = &[
+const CONTEXT_WORDS: &[&str] = &[
     "phone", "phones", "phonenumber", "telephone", "tel", "telno", "mobile", "mobilenumber", "mobilephone", "cell", "cellphone", "fax",
     "my number is", "contact number", "meine nummer", "mon numéro", "mijn nummer", "bel me", "mobiel", "mój numer", "moj numer", "mi número",
     "whatsapp", "sms", "msisdn", "call me", "call us", "call him", "call her", "text me", "reach me", "ring me",
@@ -45,7 +45,7 @@ const CALLED: &[&str] = &[
 ];
 
 /// Returns the length of each group of digits in `text`.
-fn groups(text: &str) -> Vec<usize> {
+fn group_lengths(text: &str) -> Vec<usize> {
     let groups = text.split(|letter: char| !letter.is_ascii_digit()).map(str::len);
     groups.filter(|&length| length > 0).collect()
 }
@@ -54,10 +54,10 @@ fn groups(text: &str) -> Vec<usize> {
 ///
 /// A number has at most 15 digits including the country code (ITU-T E.164). A North American number has ten digits
 /// after the country code 1, and its area code starts with a digit from 2 to 9.
-fn is_written_out(text: &str) -> bool {
+fn is_formatted_phone(text: &str) -> bool {
     let count = digits(text).count();
-    let is_of_country = |skipped: usize| match number(text, skipped, 1) {
-        1 => count == skipped + 11 && number(text, skipped + 1, 1) > 1,
+    let is_of_country = |skipped: usize| match parse_digits(text, skipped, 1) {
+        1 => count == skipped + 11 && parse_digits(text, skipped + 1, 1) > 1,
         // Allow one extra digit for the trunk prefix that is sometimes written as "(0)".
         _ => (8..=16).contains(&(count - skipped)) && !text.ends_with("000000"),
     };
@@ -65,23 +65,23 @@ fn is_written_out(text: &str) -> bool {
         return text.matches('(').count() == text.matches(')').count() && is_of_country(0);
     }
     // Account, card and voucher numbers have groups of four digits and a remainder.
-    let groups = groups(text);
+    let groups = group_lengths(text);
     let is_in_fours = matches!(groups[..], [4, 4, 1 | 2 | 4, ..]);
     if text.starts_with("00") {
         return is_of_country(2) && !is_in_fours;
     }
     if !text.trim_start_matches('(').starts_with('0') {
-        return !is_one_digit(text);
+        return !is_repeated_digit(text);
     }
     // Exclude a date that is followed by a time.
-    let is_date = groups.starts_with(&[2, 2, 4]) && matches!(number(text, 4, 2), 19 | 20);
+    let is_date = groups.starts_with(&[2, 2, 4]) && matches!(parse_digits(text, 4, 2), 19 | 20);
     text.contains('(') == text.contains(')') && (9..=12).contains(&count) && !is_in_fours && !is_date
 }
 
-fn may_be_called(text: &str) -> bool {
-    let groups = groups(text);
+fn is_plausible_phone(text: &str) -> bool {
+    let groups = group_lengths(text);
     let count = digits(text).count();
-    let begin = number(text, 0, 2);
+    let begin = parse_digits(text, 0, 2);
     let is_of_length = match count {
         9 => begin >= 10,
         // Unix timestamps in seconds start with 1, but North American area codes never do.
@@ -94,7 +94,7 @@ fn may_be_called(text: &str) -> bool {
     let is_date = groups.starts_with(&[4, 2, 2]) || (groups.len() == 1 && count == 12 && begin == 20);
     // The `phone` rule covers these formats.
     let is_written_out = text.contains('-') && matches!(groups[..], [3, 3, 4] | [1, 3, 3, 4]);
-    is_of_length && !is_date && !is_written_out && !is_one_digit(text)
+    is_of_length && !is_date && !is_written_out && !is_repeated_digit(text)
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
             ("0532 0130 00", false),
             ("01 99 00", false),
         ] {
-            assert_eq!(is_written_out(text), expected, "{text}");
+            assert_eq!(is_formatted_phone(text), expected, "{text}");
         }
         for (text, expected) in [
             ("4155550132", true),
@@ -136,7 +136,7 @@ mod tests {
             ("415-555-0132", false),
             ("9999999999", false),
         ] {
-            assert_eq!(may_be_called(text), expected, "{text}");
+            assert_eq!(is_plausible_phone(text), expected, "{text}");
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Runs the rules on the samples in `tests/firewall`, and compares their accuracy with `docs/guardrails/accuracy.md`.
 
 use super::all;
-use crate::rules::{For, Mode, Rule, RuleSet, Whose};
-use crate::scan::{Scanner, Way};
+use crate::rules::{Mode, Rule, RuleScope, RuleSet, RuleSubject};
+use crate::scan::{Direction, Scanner};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,12 +11,12 @@ use std::ops::Range;
 #[derive(Deserialize)]
 struct Sample {
     text: String,
-    labels: Vec<Mark>,
+    labels: Vec<LabeledSpan>,
 }
 
 /// A labeled span in a sample. Offsets are in characters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Mark {
+struct LabeledSpan {
     rule: String,
     start: usize,
     end: usize,
@@ -39,14 +39,14 @@ fn read(path: &str) -> String {
     fs::read_to_string(format!("{}/../../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-fn findings(samples: &[Sample]) -> Vec<Vec<Mark>> {
-    let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
+fn findings(samples: &[Sample]) -> Vec<Vec<LabeledSpan>> {
+    let monitor = Rule { modes: [(RuleScope::Cluster, Mode::Monitor)].into(), ..Rule::default() };
     let rules = all().iter().map(|rule| (rule.name.to_owned(), monitor.clone())).collect();
     let scanner = Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap();
-    let modes = scanner.modes(Whose::default(), Way::Request);
+    let modes = scanner.modes(RuleSubject::default(), Direction::Request);
     let find = |text: &str| {
         let count = |at: usize| text[..at].chars().count();
-        let mark = |rule: &str, at: Range<usize>| Mark {
+        let mark = |rule: &str, at: Range<usize>| LabeledSpan {
             rule: kind(rule).to_owned(),
             start: count(at.start),
             end: count(at.end),
@@ -58,7 +58,7 @@ fn findings(samples: &[Sample]) -> Vec<Vec<Mark>> {
 
 /// Returns whether a match covers all letters and digits of a labeled value. For a prompt injection, covering any part
 /// is enough.
-fn covers(text: &str, finding: &Mark, label: &Mark) -> bool {
+fn covers(text: &str, finding: &LabeledSpan, label: &LabeledSpan) -> bool {
     let letters: Vec<char> = text.chars().collect();
     let mut within = (label.start..label.end).filter(|&at| letters[at].is_alphanumeric());
     let is_found = |at| (finding.start..finding.end).contains(&at);
@@ -81,13 +81,13 @@ fn rule_precision_matches_the_documentation() {
         for label in &sample.labels {
             let count = counts.get_mut(label.rule.as_str()).unwrap_or_else(|| panic!("{label:?}"));
             count.labels += 1;
-            let is_found = |finding: &Mark| finding.rule == label.rule && covers(&sample.text, finding, label);
+            let is_found = |finding: &LabeledSpan| finding.rule == label.rule && covers(&sample.text, finding, label);
             count.found += u32::from(findings.iter().any(is_found));
         }
         for finding in findings {
             let count = counts.get_mut(finding.rule.as_str()).unwrap();
             count.findings += 1;
-            let touches = |label: &Mark| label.start < finding.end && finding.start < label.end;
+            let touches = |label: &LabeledSpan| label.start < finding.end && finding.start < label.end;
             count.right += u32::from(sample.labels.iter().any(|label| label.rule == finding.rule && touches(label)));
         }
     }
@@ -118,7 +118,8 @@ fn rule_precision_in_documents_matches_the_documentation() {
                 u32::from(findings.iter().any(|one| one.rule == label.rule && covers(&sample.text, one, label)));
         }
         for one in findings {
-            let touches = |label: &Mark| label.rule == one.rule && label.start < one.end && one.start < label.end;
+            let touches =
+                |label: &LabeledSpan| label.rule == one.rule && label.start < one.end && one.start < label.end;
             count.findings += 1;
             count.right += u32::from(sample.labels.iter().any(touches));
         }
@@ -141,6 +142,6 @@ fn a_private_key_is_found_in_a_file_with_line_numbers() {
         let text: String = (8..).zip(lines).map(|(number, line)| format!("{number:>6}{sign}  {line}\n")).collect();
         let end = text.chars().count() - 1;
         let found = findings(&[Sample { text, labels: Vec::new() }]);
-        assert_eq!(found, [[Mark { rule: "private_key".to_owned(), start: 9, end }]], "{sign}");
+        assert_eq!(found, [[LabeledSpan { rule: "private_key".to_owned(), start: 9, end }]], "{sign}");
     }
 }

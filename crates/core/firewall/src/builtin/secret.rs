@@ -1,14 +1,14 @@
 //! Rules for API keys, tokens and private keys.
 
-use super::{BuiltIn, Class};
+use super::{BuiltInRule, DataClass};
 
 /// The rule for keys whose prefix identifies their issuer. Stripe's test keys and publishable keys do not match.
 ///
 /// The length of each match is bounded, so that a text that consists only of prefixes is still scanned quickly.
-pub(super) const API_KEY: BuiltIn = BuiltIn {
+pub(super) const API_KEY: BuiltInRule = BuiltInRule {
     name: "api_key",
     title: "API key or signed token",
-    class: Class::Secret,
+    class: DataClass::Secret,
     pattern: concat!(
         // This gateway's keys: `tok_` followed by 32 encoded bytes.
         r"tok_[A-Za-z0-9_-]{43}",
@@ -56,10 +56,10 @@ pub(super) const API_KEY: BuiltIn = BuiltIn {
 
 /// The rule for keys without a distinctive prefix, such as Cohere, Mistral and Azure keys. A candidate matches only if
 /// it is labeled as a key.
-pub(super) const API_KEY_NAMED: BuiltIn = BuiltIn {
+pub(super) const API_KEY_NAMED: BuiltInRule = BuiltInRule {
     name: "api_key_named",
     title: "API key without a known prefix, after a label such as `API_KEY`",
-    class: Class::Secret,
+    class: DataClass::Secret,
     pattern: "[A-Za-z0-9+/]{32,100}",
     longest: 100,
     check: is_random,
@@ -108,10 +108,10 @@ macro_rules! between {
 
 /// The rule for PEM private keys. A match extends from the header to the footer, or as far as the key material
 /// continues.
-pub(super) const PRIVATE_KEY: BuiltIn = BuiltIn {
+pub(super) const PRIVATE_KEY: BuiltInRule = BuiltInRule {
     name: "private_key",
     title: "private key (PEM)",
-    class: Class::Secret,
+    class: DataClass::Secret,
     pattern: concat!(
         r"-----BEGIN ([A-Z0-9]+ )*PRIVATE KEY( BLOCK)?-----((\\+[nr])?",
         between!(),
@@ -134,8 +134,8 @@ pub(super) const PRIVATE_KEY: BuiltIn = BuiltIn {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::{For, Mode, Rule, RuleSet, Whose};
-    use crate::scan::{Scanner, Way};
+    use crate::rules::{Mode, Rule, RuleScope, RuleSet, RuleSubject};
+    use crate::scan::{Direction, Scanner};
 
     #[test]
     fn keys_are_distinguished_from_names_and_placeholders() {
@@ -167,10 +167,10 @@ mod tests {
 
     #[test]
     fn keys_of_model_providers_are_found_whole() {
-        let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
+        let monitor = Rule { modes: [(RuleScope::Cluster, Mode::Monitor)].into(), ..Rule::default() };
         let rules = RuleSet { rules: [("api_key".to_owned(), monitor)].into(), ..RuleSet::default() };
         let scanner = Scanner::new(&rules).unwrap();
-        let modes = scanner.modes(Whose::default(), Way::Request);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Request);
         for (start, count) in [
             ("AQ.Ab8", 44),
             ("ABSK", 112),
@@ -191,10 +191,10 @@ mod tests {
 
     #[test]
     fn keys_without_a_prefix_are_found_when_labeled_as_keys() {
-        let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
+        let monitor = Rule { modes: [(RuleScope::Cluster, Mode::Monitor)].into(), ..Rule::default() };
         let rules = RuleSet { rules: [("api_key_named".to_owned(), monitor)].into(), ..RuleSet::default() };
         let scanner = Scanner::new(&rules).unwrap();
-        let modes = scanner.modes(Whose::default(), Way::Request);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Request);
         let key = letters(40);
         for (before, is_key) in [
             ("COHERE_API_KEY=", true),

@@ -1,31 +1,31 @@
 //! Rules for the national IDs of countries outside Europe.
 
-use super::checksum::{is_day, is_one_digit, luhn, number, verhoeff, weighed};
-use super::{BuiltIn, Class};
+use super::checksum::{is_repeated_digit, is_valid_date, luhn, parse_digits, verhoeff, weighted_sum};
+use super::{BuiltInRule, DataClass};
 
 /// Returns whether `text` could be a Social Security number, excluding the ranges that were never issued. Source:
 /// ssa.gov/employer/randomizationfaqs.html.
 fn is_ssn(text: &str) -> bool {
-    let area = number(text, 0, 3);
-    let group = number(text, 3, 2);
-    let serial = number(text, 5, 4);
-    (1..900).contains(&area) && area != 666 && group != 0 && serial != 0 && !is_one_digit(text)
+    let area = parse_digits(text, 0, 3);
+    let group = parse_digits(text, 3, 2);
+    let serial = parse_digits(text, 5, 4);
+    (1..900).contains(&area) && area != 666 && group != 0 && serial != 0 && !is_repeated_digit(text)
 }
 
-pub(super) const SSN: BuiltIn = BuiltIn {
+pub(super) const SSN: BuiltInRule = BuiltInRule {
     name: "ssn",
     title: "US Social Security number",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{3}-[0-9]{2}-[0-9]{4}",
     longest: 11,
     check: is_ssn,
     near: &[],
 };
 
-pub(super) const SSN_DIGITS: BuiltIn = BuiltIn {
+pub(super) const SSN_DIGITS: BuiltInRule = BuiltInRule {
     name: "ssn_digits",
     title: "US Social Security number without dashes, when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{9}|[0-9]{3} [0-9]{2} [0-9]{4}",
     longest: 11,
     check: is_ssn,
@@ -34,56 +34,56 @@ pub(super) const SSN_DIGITS: BuiltIn = BuiltIn {
 
 /// The rule for Australian tax file numbers, whose weighted sum is a multiple of 11. Source:
 /// i2advisory.com.au/resources/general/the-secret-life-of-tfns.
-pub(super) const AU_TFN: BuiltIn = BuiltIn {
+pub(super) const AU_TFN: BuiltInRule = BuiltInRule {
     name: "au_tfn",
     title: "Australian tax file number, when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{3}[ -]?[0-9]{3}[ -]?[0-9]{3}",
     longest: 11,
-    check: |text| weighed(text, &[1, 4, 3, 7, 5, 8, 6, 9, 10]).is_multiple_of(11) && !is_one_digit(text),
+    check: |text| weighted_sum(text, &[1, 4, 3, 7, 5, 8, 6, 9, 10]).is_multiple_of(11) && !is_repeated_digit(text),
     near: &["tfn", "tfns", "tax file", "tax_file", "taxfilenumber"],
 };
 
 /// The rule for Brazilian tax IDs, which have two check digits. One in a hundred random 11-digit numbers passes.
 /// Source: profcardy.com/cardicas/cpf.php.
-pub(super) const BR_CPF: BuiltIn = BuiltIn {
+pub(super) const BR_CPF: BuiltInRule = BuiltInRule {
     name: "br_cpf",
     title: "Brazilian tax ID (CPF)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{3}\.[0-9]{3}\.[0-9]{3}-[0-9]{2}|[0-9]{11}",
     longest: 14,
     check: |text| {
-        let check = |weights: &[u32]| weighed(text, weights) * 10 % 11 % 10;
-        let is_right = check(&[10, 9, 8, 7, 6, 5, 4, 3, 2]) == number(text, 9, 1) as u32
-            && check(&[11, 10, 9, 8, 7, 6, 5, 4, 3, 2]) == number(text, 10, 1) as u32;
-        is_right && !is_one_digit(text)
+        let check = |weights: &[u32]| weighted_sum(text, weights) * 10 % 11 % 10;
+        let is_right = check(&[10, 9, 8, 7, 6, 5, 4, 3, 2]) == parse_digits(text, 9, 1) as u32
+            && check(&[11, 10, 9, 8, 7, 6, 5, 4, 3, 2]) == parse_digits(text, 10, 1) as u32;
+        is_right && !is_repeated_digit(text)
     },
     near: &[],
 };
 
 /// The rule for Canadian Social Insurance Numbers, which use the Luhn algorithm and never start with 0 or 8. Source:
 /// askyourmortgagebroker.com/2016/07.
-pub(super) const CA_SIN: BuiltIn = BuiltIn {
+pub(super) const CA_SIN: BuiltInRule = BuiltInRule {
     name: "ca_sin",
     title: "Canadian Social Insurance Number, when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[1-79][0-9]{2}[ -]?[0-9]{3}[ -]?[0-9]{3}",
     longest: 11,
-    check: |text| luhn(text) && !is_one_digit(text),
+    check: |text| luhn(text) && !is_repeated_digit(text),
     near: &["sin", "sins", "sinnumber", "social insurance", "social_insurance", "assurance sociale"],
 };
 
 /// The rule for Chinese resident IDs. Source: GB 11643-1999, as described by barkure.xlog.app/MOD-112.
-pub(super) const CN_RESIDENT_ID: BuiltIn = BuiltIn {
+pub(super) const CN_RESIDENT_ID: BuiltInRule = BuiltInRule {
     name: "cn_resident_id",
     title: "Chinese resident ID",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[1-9][0-9]{5}(18|19|20)[0-9]{9}[0-9Xx]",
     longest: 18,
     check: |text| {
-        let last = if text.ends_with(['X', 'x']) { 10 } else { number(text, 17, 1) as u32 };
-        let sum = weighed(text, &[7, 9, 10, 5, 8, 4, 2, 1, 6, 3, 7, 9, 10, 5, 8, 4, 2]);
-        (sum + last) % 11 == 1 && is_day(number(text, 10, 2), number(text, 12, 2))
+        let last = if text.ends_with(['X', 'x']) { 10 } else { parse_digits(text, 17, 1) as u32 };
+        let sum = weighted_sum(text, &[7, 9, 10, 5, 8, 4, 2, 1, 6, 3, 7, 9, 10, 5, 8, 4, 2]);
+        (sum + last) % 11 == 1 && is_valid_date(parse_digits(text, 10, 2), parse_digits(text, 12, 2))
     },
     near: &[],
 };
@@ -91,26 +91,26 @@ pub(super) const CN_RESIDENT_ID: BuiltIn = BuiltIn {
 /// The rule for Indian Aadhaar numbers, which use the Verhoeff algorithm. Parts of card numbers have the same format.
 ///
 /// Source: `sanatio.readthedocs.io/en/latest/research/aadhar_card.html`.
-pub(super) const IN_AADHAAR: BuiltIn = BuiltIn {
+pub(super) const IN_AADHAAR: BuiltInRule = BuiltInRule {
     name: "in_aadhaar",
     title: "Indian national ID (Aadhaar), when labeled",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[2-9][0-9]{3}[ -]?[0-9]{4}[ -]?[0-9]{4}",
     longest: 14,
-    check: |text| verhoeff(text) && !is_one_digit(text),
+    check: |text| verhoeff(text) && !is_repeated_digit(text),
     near: &["aadhaar", "aadhar", "adhaar", "adhar", "aadhaarnumber", "uidai", "आधार"],
 };
 
 /// The rule for Korean resident registration numbers, which start with a date of birth and a digit for sex and century.
 ///
 /// Numbers issued since October 2020 have no check digit. Source: `en.wikipedia.org/wiki/Resident_registration_number`.
-pub(super) const KR_RRN: BuiltIn = BuiltIn {
+pub(super) const KR_RRN: BuiltInRule = BuiltInRule {
     name: "kr_rrn",
     title: "Korean resident registration number",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[0-9]{6}-[1-8][0-9]{6}",
     longest: 14,
-    check: |text| is_day(number(text, 2, 2), number(text, 4, 2)),
+    check: |text| is_valid_date(parse_digits(text, 2, 2), parse_digits(text, 4, 2)),
     near: &[],
 };
 
@@ -118,14 +118,14 @@ pub(super) const KR_RRN: BuiltIn = BuiltIn {
 ///
 /// Source: `garden.melvinzhang.net/posts/nric_checksum`. The source does not describe the check letter of the M series,
 /// which is either J or one of the letters that the F and G series use.
-pub(super) const SG_NRIC: BuiltIn = BuiltIn {
+pub(super) const SG_NRIC: BuiltInRule = BuiltInRule {
     name: "sg_nric",
     title: "Singapore national ID (NRIC, FIN)",
-    class: Class::Identity,
+    class: DataClass::Identity,
     pattern: r"[STFGM][0-9]{7}[A-Z]",
     longest: 9,
     check: |text| {
-        let sum = weighed(text, &[2, 7, 6, 5, 4, 3, 2]) as usize;
+        let sum = weighted_sum(text, &[2, 7, 6, 5, 4, 3, 2]) as usize;
         let last = text.bytes().last().unwrap_or_default();
         match text.as_bytes()[0] {
             b'S' => last == b"JZIHGFEDCBA"[sum % 11],

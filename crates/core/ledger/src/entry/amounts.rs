@@ -1,6 +1,6 @@
 //! Amounts of pool capacity, and the usage counters that nodes report for them.
 
-use crate::model::{ByRate, PoolId, SinceForm};
+use crate::model::{ByRate, PoolId, SinceFormat};
 use crate::state::form;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -39,7 +39,7 @@ impl Amounts {
     }
 
     /// Combines each field with the corresponding field of `other`, using `work`.
-    pub(crate) fn with(self, other: Self, work: impl Fn(u64, u64) -> u64) -> Self {
+    pub(crate) fn zip_with(self, other: Self, work: impl Fn(u64, u64) -> u64) -> Self {
         let own = self.rates();
         let others = other.rates();
         Self::new(std::array::from_fn(|kind| work(own[kind], others[kind])), work(self.permits, other.permits))
@@ -61,7 +61,7 @@ impl Serialize for Amounts {
         fields.serialize_field("tokens", &self.tokens)?;
         fields.serialize_field("requests", &self.requests)?;
         fields.serialize_field("permits", &self.permits)?;
-        later.into_iter().try_for_each(|(name, units)| fields.serialize_field(name, &SinceForm::<2>(units)))?;
+        later.into_iter().try_for_each(|(name, units)| fields.serialize_field(name, &SinceFormat::<2>(units)))?;
         fields.end()
     }
 }
@@ -87,10 +87,10 @@ pub struct Refund {
 }
 
 /// The serialized name of each rate limit.
-const RATES: ByRate<&str> = ["tokens", "requests", "input_tokens", "output_tokens"];
+const RATE_NAMES: ByRate<&str> = ["tokens", "requests", "input_tokens", "output_tokens"];
 
 /// The human-readable field names of each rate limit's spent, returned and overrun counters.
-const REPORTED: ByRate<[&str; 3]> = [
+const COUNTER_NAMES: ByRate<[&str; 3]> = [
     ["tokens_spent", "tokens_returned", "tokens_overrun"],
     ["requests_spent", "requests_returned", ""],
     ["input_tokens_spent", "input_tokens_returned", "input_tokens_overrun"],
@@ -117,7 +117,7 @@ pub struct PoolReport {
 /// Always serializes the token and request counters. Input and output token counters appear only if they are nonzero.
 impl Serialize for PoolReport {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let counters = REPORTED.into_iter().zip(self.rates).enumerate().flat_map(|(kind, (names, rate))| {
+        let counters = COUNTER_NAMES.into_iter().zip(self.rates).enumerate().flat_map(|(kind, (names, rate))| {
             let units = [rate.spent, rate.returned, rate.overrun];
             names.into_iter().zip(units).filter(move |&(name, units)| !name.is_empty() && (kind < 2 || units > 0))
         });
@@ -133,15 +133,15 @@ impl Serialize for PoolReport {
 }
 
 /// Serializes the remaining capacity of each rate limit as a map from the limit's name to the amount.
-pub(super) fn left<S: Serializer>(left: &ByRate<Option<u64>>, serializer: S) -> Result<S::Ok, S::Error> {
-    let named = RATES.into_iter().zip(left).filter_map(|(name, left)| Some((name, (*left)?)));
+pub(super) fn serialize_remaining<S: Serializer>(left: &ByRate<Option<u64>>, serializer: S) -> Result<S::Ok, S::Error> {
+    let named = RATE_NAMES.into_iter().zip(left).filter_map(|(name, left)| Some((name, (*left)?)));
     serializer.collect_map(named)
 }
 
 /// Always serializes the token and request refunds. Input and output token refunds appear only if they are nonzero.
 impl Serialize for Refund {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let rates = RATES.into_iter().zip(self.units).enumerate();
+        let rates = RATE_NAMES.into_iter().zip(self.units).enumerate();
         let rates = rates.filter(|&(kind, (_, units))| kind < 2 || units > 0);
         let mut fields = serializer.serialize_struct("Refund", 1 + rates.clone().count())?;
         fields.serialize_field("slot", &self.slot)?;
@@ -159,10 +159,10 @@ mod tests {
         let first = Amounts { tokens: 7, requests: 8, permits: 9, ..Amounts::default() };
         let all = Amounts { input_tokens: 5, output_tokens: 2, ..first };
         let write = |form, amounts: Amounts| {
-            form::within(form, || bincode::serde::encode_to_vec(amounts, bincode::config::standard()).unwrap())
+            form::with_format(form, || bincode::serde::encode_to_vec(amounts, bincode::config::standard()).unwrap())
         };
         let read = |form, bytes: &[u8]| -> Amounts {
-            form::within(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap().0)
+            form::with_format(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap().0)
         };
         assert_eq!((write(1, all), write(2, all)), (vec![7, 8, 9], vec![7, 8, 9, 5, 2]));
         assert_eq!((read(1, &[7, 8, 9]), read(2, &[7, 8, 9, 5, 2])), (first, all));

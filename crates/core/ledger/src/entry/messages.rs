@@ -2,7 +2,7 @@
 
 use super::{Amounts, Hold, LeaseId, ReplicaNeed, Report, Retry};
 use crate::model::{ByRate, CallerAmounts, Dimension, Epoch, PoolId, Priority, Scope, Spend, Tenants, Windows};
-use crate::time::{Boot, Stamp};
+use crate::time::{BootTime, Stamp};
 use std::sync::Arc;
 
 /// A request for admission by the ledger.
@@ -26,9 +26,9 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns whether the request uses only capacity that other requests leave unused. See [`Priority::GAPS`].
-    pub(crate) fn fills_gaps(&self) -> bool {
-        self.priority == Priority::GAPS
+    /// Returns whether the request uses only capacity that other requests leave unused. See [`Priority::BATCH`].
+    pub(crate) fn is_batch(&self) -> bool {
+        self.priority == Priority::BATCH
     }
 }
 
@@ -77,13 +77,13 @@ pub struct SliceRecall {
 
 /// A message from a node to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Contact {
+pub struct NodeMessage {
     /// The sender's lease.
     pub who: LeaseId,
     /// The sequence number of this message.
     pub number: u64,
     /// The time at which the message was sent, on the node's clock. The reply echoes this value.
-    pub sent: Boot,
+    pub sent: BootTime,
     /// The current quota windows according to the node's wall clock.
     pub windows: Windows,
     /// The node's usage report.
@@ -112,7 +112,7 @@ pub struct Reply {
     /// The recipient's lease.
     pub who: LeaseId,
     /// The number and send time of the contact that this message replies to, or `None` if the message is unsolicited.
-    pub answers_to: Option<(u64, Boot)>,
+    pub answers_to: Option<(u64, BootTime)>,
     /// The state of the node's pools.
     pub pools: Vec<PoolReply>,
     /// The leader's decisions, each with the sequence number that it applies to.

@@ -46,7 +46,7 @@ impl ReplicaNeed {
 
 /// The operator's settings for all replicas of a model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaTerms {
+pub struct ReplicaSettings {
     /// The percentage of a replica's KV cache memory that can be allocated.
     pub kv_percent: u8,
     /// The rate at which a replica processes uncached input tokens.
@@ -55,16 +55,16 @@ pub struct ReplicaTerms {
     pub wait_aim_us: u64,
 }
 
-impl ReplicaTerms {
+impl ReplicaSettings {
     /// Returns the time that a replica needs to process `tokens` input tokens, in microseconds.
-    pub(crate) fn reading_us(&self, tokens: u64) -> u64 {
+    pub(crate) fn prefill_us(&self, tokens: u64) -> u64 {
         tokens.saturating_mul(1_000_000) / self.prompt_tokens_per_sec.max(1)
     }
 }
 
 /// The metrics that an engine reports. A field is `None` if the engine does not report that metric.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reading {
+pub struct EngineMetrics {
     /// The maximum number of requests that the engine runs concurrently.
     pub slots: Option<u32>,
     /// The size of the engine's KV cache, in tokens.
@@ -83,7 +83,7 @@ pub struct ReplicaCheck {
     /// The replica that was checked.
     pub replica: ReplicaId,
     /// The engine's metrics, or the reason why the replica cannot serve requests.
-    pub found: Result<Reading, Arc<str>>,
+    pub found: Result<EngineMetrics, Arc<str>>,
     /// The time at which the check started.
     pub began: Stamp,
     /// The number of requests that had completed on the replica when the check started.
@@ -105,7 +105,7 @@ pub struct Guarantee {
 
 impl Guarantee {
     /// Returns whether the guarantee applies during the given quarter hour.
-    pub fn holds_in(&self, quarter: u64) -> bool {
+    pub fn is_active_in(&self, quarter: u64) -> bool {
         (self.from_quarter..self.until_quarter).contains(&quarter)
     }
 }
@@ -117,7 +117,7 @@ pub enum ReplicaChange {
     /// Sets the list of discovered replicas. Replicas that are not listed start leaving.
     Found {
         /// The settings for all replicas.
-        terms: ReplicaTerms,
+        terms: ReplicaSettings,
         /// The address of each replica, as `HOST:PORT`.
         addresses: Vec<Arc<str>>,
         /// The reason why the list might be outdated, if any.

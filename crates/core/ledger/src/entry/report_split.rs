@@ -10,7 +10,7 @@ impl Report {
     /// node's counters before the counters report them as spent. Only the second report contains `low`, because the
     /// first report might not contain the ends of all reservations below that number.
     #[must_use]
-    pub fn halves(self) -> Option<(Self, Self)> {
+    pub fn split(self) -> Option<(Self, Self)> {
         let Self { mut pools, mut absorbed, mut ends, low, mut shares, mut lowered } = self;
         let half = (absorbed.len() + lowered.len() + ends.len() + shares.len() + pools.len()) / 2;
         if half == 0 {
@@ -18,11 +18,11 @@ impl Report {
         }
         let mut left = half;
         let second = Self {
-            absorbed: behind(&mut absorbed, &mut left),
-            lowered: behind(&mut lowered, &mut left),
-            ends: behind(&mut ends, &mut left),
-            shares: behind(&mut shares, &mut left),
-            pools: behind(&mut pools, &mut left),
+            absorbed: split_excess(&mut absorbed, &mut left),
+            lowered: split_excess(&mut lowered, &mut left),
+            ends: split_excess(&mut ends, &mut left),
+            shares: split_excess(&mut shares, &mut left),
+            pools: split_excess(&mut pools, &mut left),
             low,
         };
         Some((Self { pools, absorbed, ends, low: 0, shares, lowered }, second))
@@ -30,7 +30,7 @@ impl Report {
 }
 
 /// Keeps up to `left` items in `list` and returns the remaining items. Subtracts the number of kept items from `left`.
-fn behind<T>(list: &mut Vec<T>, left: &mut usize) -> Vec<T> {
+fn split_excess<T>(list: &mut Vec<T>, left: &mut usize) -> Vec<T> {
     let others = list.split_off(list.len().min(*left));
     *left -= list.len();
     others

@@ -3,8 +3,8 @@
 //! Permits have separate slices because a request can run for minutes, whereas a slice of rate limits and quotas is
 //! replaced after a second.
 
-use super::holding::Unacked;
-use crate::entry::{End, SliceReduction};
+use super::holding::AckState;
+use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::CallerAmounts;
 use std::collections::BTreeMap;
 
@@ -15,20 +15,20 @@ pub(super) struct PermitSlices(BTreeMap<u64, PermitSlice>);
 #[derive(Debug)]
 struct PermitSlice {
     permits: u64,
-    unacked: Unacked,
+    unacked: AckState,
 }
 
 impl PermitSlices {
     /// Releases up to `most` permits from a slice and returns the number released. A slice ends when it has no permits
     /// left.
-    fn give_back(&mut self, seq: u64, most: u64, ended: &mut Vec<End>) -> u64 {
+    fn release(&mut self, seq: u64, most: u64, ended: &mut Vec<ReservationEnd>) -> u64 {
         let Some(slice) = self.0.get_mut(&seq) else { return 0 };
         let given = slice.permits.min(most);
         slice.permits -= given;
         slice.unacked.touch();
         if slice.permits == 0 {
             self.0.remove(&seq);
-            ended.push(End { seq, used: None, requests: 0 });
+            ended.push(ReservationEnd { seq, used: None, requests: 0 });
         }
         given
     }
@@ -49,11 +49,11 @@ impl PermitSlices {
         self.0.values_mut().for_each(|slice| slice.unacked.acknowledge(number));
     }
 
-    pub(super) fn knows(&self, seq: u64) -> bool {
+    pub(super) fn contains(&self, seq: u64) -> bool {
         self.0.contains_key(&seq)
     }
 
-    pub(super) fn first(&self) -> Option<u64> {
+    pub(super) fn oldest_seq(&self) -> Option<u64> {
         self.0.keys().next().copied()
     }
 
@@ -95,7 +95,7 @@ impl CallerPermits {
     }
 
     pub(super) fn accept(&mut self, slices: &mut PermitSlices, seq: u64, permits: u64) {
-        slices.0.insert(seq, PermitSlice { permits, unacked: Unacked::default() });
+        slices.0.insert(seq, PermitSlice { permits, unacked: AckState::default() });
         self.usable.push(seq);
         self.held += permits;
         self.next = None;
@@ -107,31 +107,31 @@ impl CallerPermits {
     }
 
     /// Releases the permit of a completed request. Returns whether the permit goes back to the ledger.
-    pub(super) fn end(&mut self, slices: &mut PermitSlices, ended: &mut Vec<End>) -> bool {
+    pub(super) fn end(&mut self, slices: &mut PermitSlices, ended: &mut Vec<ReservationEnd>) -> bool {
         let Some(&seq) = self.retired.last() else {
             self.in_use = self.in_use.saturating_sub(1);
             return false;
         };
-        slices.give_back(seq, 1, ended);
-        if !slices.knows(seq) {
+        slices.release(seq, 1, ended);
+        if !slices.contains(seq) {
             self.retired.pop();
         }
         true
     }
 
     /// Returns free permits to the ledger until at most `keep` permits are held.
-    pub(super) fn release(&mut self, keep: u64, slices: &mut PermitSlices, ended: &mut Vec<End>) {
+    pub(super) fn release(&mut self, keep: u64, slices: &mut PermitSlices, ended: &mut Vec<ReservationEnd>) {
         while self.held > keep.max(self.in_use) {
             let Some(&seq) = self.usable.last() else { return };
-            self.held -= slices.give_back(seq, self.held - keep.max(self.in_use), ended);
-            if !slices.knows(seq) {
+            self.held -= slices.release(seq, self.held - keep.max(self.in_use), ended);
+            if !slices.contains(seq) {
                 self.usable.pop();
             }
         }
     }
 
     /// Returns all free permits to the ledger immediately, and the remaining permits as their requests complete.
-    pub(super) fn retire(&mut self, slices: &mut PermitSlices, ended: &mut Vec<End>) {
+    pub(super) fn retire(&mut self, slices: &mut PermitSlices, ended: &mut Vec<ReservationEnd>) {
         self.release(0, slices, ended);
         self.retired.append(&mut self.usable);
         (self.held, self.in_use) = (0, 0);

@@ -1,14 +1,14 @@
 //! A single slice of a caller's limits, with its usage and the state that must be reported to the ledger.
 
 use super::RemainingQuota;
-use super::holding::Unacked;
-use crate::entry::{End, SliceReduction};
+use super::holding::AckState;
+use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::{CallerAmounts, QuotaUnit, Spend, TenantLimits, Tenants};
-use crate::time::Boot;
+use crate::time::BootTime;
 
 /// The age at which a slice is replaced. A slice keeps admitting requests until its replacement arrives, however
 /// distant the leader is.
-const LIFE_US: u64 = 1_000_000;
+const LIFETIME_US: u64 = 1_000_000;
 
 /// The types of limits that a caller has.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,12 +21,12 @@ pub(super) struct LimitedKinds {
 }
 
 impl LimitedKinds {
-    pub(super) fn of(tenants: &[TenantLimits]) -> Self {
+    pub(super) fn from_tenants(tenants: &[TenantLimits]) -> Self {
         let any = |is_limited: fn(&TenantLimits) -> bool| tenants.iter().any(is_limited);
         Self {
             token_quota: any(|limits| limits.quotas.iter().any(|(kind, _)| kind.unit() == QuotaUnit::Tokens)),
             token_rate: any(|limits| limits.tokens.is_some()),
-            money: any(|limits| limits.quotas.iter().any(|(kind, _)| kind.is_money())),
+            money: any(|limits| limits.quotas.iter().any(|(kind, _)| kind.is_budget())),
             request_rate: any(|limits| limits.requests.is_some()),
             permits: any(|limits| limits.concurrent.is_some()),
         }
@@ -38,7 +38,7 @@ impl LimitedKinds {
 pub(super) struct Slice {
     /// The limits of the caller that the slice belongs to.
     pub(super) tenants: Tenants,
-    since: Boot,
+    since: BootTime,
     pub(super) amounts: CallerAmounts,
     /// A quarter of the slice. The slice is running low when less than this remains.
     quarter: CallerAmounts,
@@ -55,16 +55,16 @@ pub(super) struct Slice {
     pub(super) left: RemainingQuota,
     /// The usage and overrun as last reported to the ledger. Set once the slice stops admitting requests.
     retired: Option<(CallerAmounts, u64)>,
-    unacked: Unacked,
+    unacked: AckState,
 }
 
 impl Slice {
-    pub(super) fn new(now: Boot, tenants: Tenants, amounts: CallerAmounts, left: RemainingQuota) -> Self {
+    pub(super) fn new(now: BootTime, tenants: Tenants, amounts: CallerAmounts, left: RemainingQuota) -> Self {
         Self {
             tenants,
             since: now,
             amounts,
-            quarter: amounts.one_of(4),
+            quarter: amounts.divide(4),
             held: Spend::default(),
             used: Spend::default(),
             overrun: 0,
@@ -72,15 +72,15 @@ impl Slice {
             running: 0,
             left,
             retired: None,
-            unacked: Unacked::default(),
+            unacked: AckState::default(),
         }
     }
 
     /// Returns the usage of the completed requests plus the maximum usage of the running requests.
-    pub(super) fn taken(&self) -> CallerAmounts {
+    pub(super) fn committed_usage(&self) -> CallerAmounts {
         let spend = self.held.saturating_add(self.used);
-        if self.amounts.is_of_tokens() {
-            return CallerAmounts::tokens(spend.tokens_in_all());
+        if self.amounts.is_tokens_only() {
+            return CallerAmounts::tokens(spend.quota_tokens());
         }
         // The overrun is reported separately for rate limits, but quotas are charged the full amount.
         let tokens = spend.tokens.saturating_sub(self.overrun);
@@ -90,11 +90,11 @@ impl Slice {
 
     /// Returns whether the slice can cover `wanted`, considering only the types of limits that the caller has.
     pub(super) fn covers(&self, wanted: CallerAmounts, limited: LimitedKinds) -> bool {
-        let taken = self.taken().saturating_add(wanted);
+        let taken = self.committed_usage().saturating_add(wanted);
         let amounts = self.amounts;
         let spend = taken.spend;
         let most = amounts.spend;
-        (!limited.token_quota || spend.tokens_in_all() <= most.tokens_in_all())
+        (!limited.token_quota || spend.quota_tokens() <= most.quota_tokens())
             && (!limited.token_rate || spend.tokens <= most.tokens)
             && (!limited.money || spend.cost_nano_usd <= most.cost_nano_usd)
             && (!limited.request_rate || taken.requests <= amounts.requests)
@@ -106,20 +106,20 @@ impl Slice {
     }
 
     /// Returns whether the slice is old enough to be replaced.
-    pub(super) fn is_old(&self, now: Boot) -> bool {
-        now.0 >= self.since.0 + LIFE_US
+    pub(super) fn is_old(&self, now: BootTime) -> bool {
+        now.0 >= self.since.0 + LIFETIME_US
     }
 
     /// Returns whether the slice is old or nearly exhausted.
-    pub(super) fn is_over(&self, now: Boot, limited: LimitedKinds) -> bool {
-        self.is_old(now) || !self.covers(self.amounts.one_of(16), limited)
+    pub(super) fn needs_replacement(&self, now: BootTime, limited: LimitedKinds) -> bool {
+        self.is_old(now) || !self.covers(self.amounts.divide(16), limited)
     }
 
     /// Returns the caller's remaining quotas, including the unused part of this slice.
-    pub(super) fn left(&self) -> RemainingQuota {
-        let taken = self.taken().spend;
+    pub(super) fn remaining_quota(&self) -> RemainingQuota {
+        let taken = self.committed_usage().spend;
         let most = self.amounts.spend;
-        let tokens = most.tokens_in_all().saturating_sub(taken.tokens_in_all());
+        let tokens = most.quota_tokens().saturating_sub(taken.quota_tokens());
         let cost = most.cost_nano_usd.saturating_sub(taken.cost_nano_usd);
         let quota = self.left.quota.map(|left| left.saturating_add(tokens));
         let budget = self.left.budget.map(|left| left.saturating_add(cost));
@@ -142,16 +142,16 @@ impl Slice {
         self.used = self.used.saturating_add(used);
         // A retired slice has already returned everything that its requests had not reserved.
         let beyond = match self.retired {
-            _ if self.amounts.is_of_tokens() => 0,
+            _ if self.amounts.is_tokens_only() => 0,
             Some(_) => used.tokens.saturating_sub(worst.tokens),
-            None => self.taken().spend.tokens.saturating_sub(self.amounts.spend.tokens),
+            None => self.committed_usage().spend.tokens.saturating_sub(self.amounts.spend.tokens),
         };
         self.overrun = self.overrun.saturating_add(beyond);
     }
     /// Stops admitting requests from this slice.
     pub(super) fn retire(&mut self) {
         self.retired = Some((self.amounts, 0));
-        if !self.amounts.is_of_tokens() {
+        if !self.amounts.is_tokens_only() {
             // Rate units stay leased until the ledger receives the report.
             self.unacked.touch();
         }
@@ -159,7 +159,7 @@ impl Slice {
 
     /// Returns a retired slice's maximum usage, if it must be reported in message `number`.
     pub(super) fn reduction(&mut self, seq: u64, number: u64) -> Option<SliceReduction> {
-        let amounts = self.taken();
+        let amounts = self.committed_usage();
         let overrun = self.overrun;
         if self.retired? != (amounts, overrun) {
             self.retired = Some((amounts, overrun));
@@ -173,10 +173,10 @@ impl Slice {
     }
 
     /// Returns the slice's final usage once it is retired and its last request has completed.
-    pub(super) fn end(&self, seq: u64) -> Option<End> {
+    pub(super) fn final_usage(&self, seq: u64) -> Option<ReservationEnd> {
         let is_over = self.retired.is_some() && self.running == 0;
         // Builds at earlier levels do not support a request count.
-        let requests = if self.amounts.is_of_tokens() { 0 } else { self.requests };
-        is_over.then_some(End { seq, used: Some(self.used), requests })
+        let requests = if self.amounts.is_tokens_only() { 0 } else { self.requests };
+        is_over.then_some(ReservationEnd { seq, used: Some(self.used), requests })
     }
 }

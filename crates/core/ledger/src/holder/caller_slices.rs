@@ -9,28 +9,28 @@ use super::caller_permits::{CallerPermits, PermitSlices};
 use super::caller_slice::{LimitedKinds, Slice};
 use super::demand::Demand;
 use super::{RemainingQuota, Request};
-use crate::entry::{Amounts, CallerSliceRequest, End, Hold, SliceRecall, SliceReduction};
+use crate::entry::{Amounts, CallerSliceRequest, Hold, ReservationEnd, SliceRecall, SliceReduction};
 use crate::model::{CallerAmounts, Spend, TenantLimits, Tenants, Windows};
-use crate::time::Boot;
+use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of closely spaced requests after which a caller gets a slice. The same number within a slice's lifetime
 /// earns the next slice.
-const HOT: u64 = 2;
+const HOT_REQUESTS: u64 = 2;
 
 /// The maximum gap between closely spaced requests. At this rate, a slice serves enough requests to be worth replacing.
 /// The gap is measured at one node, so network distance cannot affect it.
-const CLOSE_US: u64 = 500_000;
+const HOT_GAP_US: u64 = 500_000;
 
-/// A slice is at most 1/`PART` of the remaining quota, so the leader decides every request when a quota is nearly
+/// A slice is at most 1/`QUOTA_DIVISOR` of the remaining quota, so the leader decides every request when a quota is nearly
 /// exhausted.
-const PART: u64 = 16;
+const QUOTA_DIVISOR: u64 = 16;
 
 /// The minimum number of requests, at the largest recent size, that a slice must cover.
 const REQUESTS_MIN: u64 = 4;
 
 /// No upper bound on demand, because only the caller's remaining capacity limits the size of a slice.
-const MOST: Amounts = Amounts {
+const UNBOUNDED: Amounts = Amounts {
     tokens: u64::MAX,
     requests: u64::MAX,
     permits: u64::MAX,
@@ -47,14 +47,14 @@ pub(super) struct CallerSlices {
     /// The active callers, keyed by their limits. A caller whose limits change is treated as a new caller.
     callers: BTreeMap<Tenants, Caller>,
     /// The arrival time for each caller that has sent only a single request.
-    single: BTreeMap<Tenants, Boot>,
+    single: BTreeMap<Tenants, BootTime>,
     /// The slices by reservation number. A slice is kept while any of its requests is running.
     held: BTreeMap<u64, Slice>,
     /// The held slices that no longer admit requests. Building a message needs to visit only these slices.
     retired: BTreeSet<u64>,
     permits: PermitSlices,
     requested: BTreeMap<u64, RequestedSlice>,
-    ended: Vec<End>,
+    ended: Vec<ReservationEnd>,
     /// The number of the newest recall that the node has processed.
     recalled: u64,
     /// Whether slices can cover all types of limits instead of only token quotas.
@@ -68,7 +68,7 @@ struct Caller {
     /// The number of requests since the current slice started, or since the interval started if there is no slice.
     requests: u64,
     /// The arrival time of the last request.
-    last: Boot,
+    last: BootTime,
     /// A decaying sum of the recent requests' reservations, which gives the ratio of cost, tokens and requests.
     mix: CallerAmounts,
     /// The remaining tokens and budget in the caller's smallest quotas, as last reported by the ledger.
@@ -91,47 +91,48 @@ struct RequestedSlice {
 
 impl Caller {
     fn new(tenants: &[TenantLimits]) -> Self {
-        Self { limited: LimitedKinds::of(tenants), ..Self::default() }
+        Self { limited: LimitedKinds::from_tenants(tenants), ..Self::default() }
     }
 
     /// Returns the caller's expected usage over a slice's duration: the usual number of requests at their average size.
-    fn wanted(&self) -> CallerAmounts {
-        self.mix.of_requests(self.demand.slice().requests)
+    fn expected_usage(&self) -> CallerAmounts {
+        self.mix.scale_to_requests(self.demand.target_size().requests)
     }
 
     /// Resets the request count and decays the mix, at the start of a slice or of an interval without a slice.
-    fn begin(&mut self) {
+    fn start_interval(&mut self) {
         self.requests = 0;
-        self.mix = self.mix.of_requests((self.mix.requests / 2).max(1));
+        self.mix = self.mix.scale_to_requests((self.mix.requests / 2).max(1));
     }
 
     /// Returns the size of the caller's next slice, or `None` if a slice is not worthwhile.
     fn next_amounts(&self, of_all_kinds: bool) -> Option<CallerAmounts> {
-        if self.requests < HOT {
+        if self.requests < HOT_REQUESTS {
             return None;
         }
         if !of_all_kinds {
-            let tokens = self.demand.slice().tokens.saturating_mul(2).min(self.left.tokens / PART);
-            let is_worth = tokens >= self.demand.largest().saturating_mul(REQUESTS_MIN);
+            let tokens = self.demand.target_size().tokens.saturating_mul(2).min(self.left.tokens / QUOTA_DIVISOR);
+            let is_worth = tokens >= self.demand.largest_request().saturating_mul(REQUESTS_MIN);
             return is_worth.then(|| CallerAmounts::tokens(tokens));
         }
-        let wanted = self.wanted();
+        let wanted = self.expected_usage();
         let amounts = wanted.saturating_add(wanted);
-        let amounts = amounts.within(|amounts| amounts.spend.tokens_in_all(), self.left.tokens / PART);
-        let amounts = amounts.within(|amounts| amounts.spend.cost_nano_usd, self.left.cost_nano_usd / PART);
+        let amounts = amounts.scale_to_fit(|amounts| amounts.spend.quota_tokens(), self.left.tokens / QUOTA_DIVISOR);
+        let amounts =
+            amounts.scale_to_fit(|amounts| amounts.spend.cost_nano_usd, self.left.cost_nano_usd / QUOTA_DIVISOR);
         (amounts.requests >= REQUESTS_MIN).then_some(amounts)
     }
 
     /// Requests the next slice unless a request is already pending. Returns whether a slice was requested.
-    fn request_next(&mut self, tenants: &Tenants, of_all_kinds: bool, requested: &mut Requested<'_>) -> bool {
+    fn request_next(&mut self, tenants: &Tenants, of_all_kinds: bool, requested: &mut SliceRequests<'_>) -> bool {
         let Some(amounts) = self.next_amounts(of_all_kinds).filter(|_| self.next.is_none()) else { return false };
         self.next = Some(requested.add(tenants, amounts));
         true
     }
 
     /// Requests more permits if the caller holds too few. Returns whether permits were requested.
-    fn request_permits(&mut self, tenants: &Tenants, requested: &mut Requested<'_>) -> bool {
-        let permits = self.demand.slice().permits.saturating_sub(self.permits.held());
+    fn request_permits(&mut self, tenants: &Tenants, requested: &mut SliceRequests<'_>) -> bool {
+        let permits = self.demand.target_size().permits.saturating_sub(self.permits.held());
         // Permits are useless without a slice of the other limits.
         let is_useful = self.limited.permits && self.current.is_some();
         if !is_useful || permits == 0 || self.permits.next.is_some() {
@@ -143,17 +144,17 @@ impl Caller {
     }
 }
 
-fn is_close(before: Boot, now: Boot) -> bool {
-    now.0 <= before.0 + CLOSE_US
+fn is_recent(before: BootTime, now: BootTime) -> bool {
+    now.0 <= before.0 + HOT_GAP_US
 }
 
 /// A handle for adding slice requests and assigning their sequence numbers.
-struct Requested<'a> {
+struct SliceRequests<'a> {
     slices: &'a mut BTreeMap<u64, RequestedSlice>,
     next_seq: &'a mut u64,
 }
 
-impl Requested<'_> {
+impl SliceRequests<'_> {
     fn add(&mut self, tenants: &Tenants, amounts: CallerAmounts) -> u64 {
         let seq = *self.next_seq;
         *self.next_seq += 1;
@@ -164,12 +165,12 @@ impl Requested<'_> {
 
 impl CallerSlices {
     /// Enables slices of all types of limits.
-    pub(super) fn hold_all_kinds(&mut self) {
+    pub(super) fn enable_all_kinds(&mut self) {
         self.of_all_kinds = true;
     }
 
     /// Returns whether the node can hold slices of these limits.
-    pub(super) fn may_hold(&self, tenants: &[TenantLimits]) -> bool {
+    pub(super) fn can_hold(&self, tenants: &[TenantLimits]) -> bool {
         let may_hold = if self.of_all_kinds { TenantLimits::is_lendable } else { TenantLimits::has_only_token_quotas };
         tenants.iter().all(may_hold)
     }
@@ -178,7 +179,7 @@ impl CallerSlices {
     /// the slice's number and the remaining quotas.
     pub(super) fn admit(
         &mut self,
-        now: Boot,
+        now: BootTime,
         request: &Request,
         is_green: bool,
         windows: Windows,
@@ -187,14 +188,14 @@ impl CallerSlices {
     ) -> Option<(u64, RemainingQuota)> {
         let tenants = &request.tenants;
         let of_all_kinds = self.of_all_kinds;
-        let requested = &mut Requested { slices: &mut self.requested, next_seq };
+        let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
         let caller = self.callers.entry(tenants.clone()).or_insert_with(|| {
-            let is_second = self.single.remove(tenants).is_some_and(|first| is_close(first, now));
+            let is_second = self.single.remove(tenants).is_some_and(|first| is_recent(first, now));
             Caller { requests: u64::from(is_second), ..Caller::new(tenants) }
         });
         caller.last = now;
         let wanted = CallerAmounts::request(request.spend);
-        let cost = Amounts::new([request.spend.tokens_in_all(), 1, 0, 0], 1);
+        let cost = Amounts::new([request.spend.quota_tokens(), 1, 0, 0], 1);
         caller.requests += 1;
         caller.mix = caller.mix.saturating_add(wanted);
         caller.demand.spend(cost, caller.permits.in_use() + 1);
@@ -208,7 +209,7 @@ impl CallerSlices {
         if covering.is_none() || lacks_permit {
             // The leader decides this request. Request a larger slice so that the next request can be admitted locally.
             let lacked = if covering.is_none() { cost } else { Amounts::default() };
-            caller.demand.miss(cost, Amounts { permits: u64::from(lacks_permit), ..lacked }, MOST);
+            caller.demand.record_miss(cost, Amounts { permits: u64::from(lacks_permit), ..lacked }, UNBOUNDED);
             if covering.is_none() {
                 caller.request_next(tenants, of_all_kinds, requested);
             }
@@ -217,7 +218,7 @@ impl CallerSlices {
         }
         let (seq, slice) = covering.filter(|_| is_green)?;
         slice.admit(request.spend);
-        let left = slice.left();
+        let left = slice.remaining_quota();
         if limited.permits {
             caller.permits.take();
         }
@@ -226,7 +227,7 @@ impl CallerSlices {
         let is_low = slice.is_low(limited);
         let is_out = limited.permits && caller.permits.free() == 0;
         if is_low || is_out {
-            caller.demand.grow(MOST);
+            caller.demand.grow(UNBOUNDED);
         }
         *urgent |= is_low && caller.request_next(tenants, of_all_kinds, requested);
         *urgent |= is_out && caller.request_permits(tenants, requested);
@@ -234,19 +235,19 @@ impl CallerSlices {
     }
 
     /// Updates a caller's remaining quotas from a hold, and returns them including the unused part of the local slice.
-    pub(super) fn learn_remaining(&mut self, tenants: &Tenants, hold: &Hold, next_seq: &mut u64) -> RemainingQuota {
+    pub(super) fn update_remaining(&mut self, tenants: &Tenants, hold: &Hold, next_seq: &mut u64) -> RemainingQuota {
         let Hold { quota_left, budget_left, session_left, counted, .. } = *hold;
         let left = RemainingQuota { quota: quota_left, budget: budget_left, session: session_left, counted };
         let Some(caller) = self.callers.get_mut(tenants) else { return left };
         let cost_nano_usd = budget_left.unwrap_or(u64::MAX);
         caller.left = Spend { cost_nano_usd, ..Spend::tokens(quota_left.unwrap_or(u64::MAX)) };
         let Some(slice) = caller.current.and_then(|seq| self.held.get_mut(&seq)) else {
-            let requested = &mut Requested { slices: &mut self.requested, next_seq };
+            let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
             caller.request_next(tenants, self.of_all_kinds, requested);
             return left;
         };
         slice.left = left;
-        slice.left()
+        slice.remaining_quota()
     }
 
     /// Completes a request that was admitted from a slice. Returns `false` if reservation `seq` is not a slice.
@@ -266,29 +267,29 @@ impl CallerSlices {
     ///
     /// For a caller with a single request, only the arrival time is kept, so that many infrequent callers are cheap to
     /// track.
-    pub(super) fn tick(&mut self, now: Boot, elapsed_us: u64, next_seq: &mut u64) {
+    pub(super) fn tick(&mut self, now: BootTime, elapsed_us: u64, next_seq: &mut u64) {
         let mut unused = Vec::new();
         let held = &self.held;
         let permits = &mut self.permits;
         let ended = &mut self.ended;
         let of_all_kinds = self.of_all_kinds;
-        let requested = &mut Requested { slices: &mut self.requested, next_seq };
-        self.single.retain(|_, first| is_close(*first, now));
+        let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
+        self.single.retain(|_, first| is_recent(*first, now));
         self.callers.retain(|tenants, caller| {
             let current = caller.current.and_then(|seq| held.get(&seq));
-            let is_idle = current.is_none() && caller.next.is_none() && caller.requests < HOT;
+            let is_idle = current.is_none() && caller.next.is_none() && caller.requests < HOT_REQUESTS;
             if is_idle && caller.permits.is_empty() {
-                if is_close(caller.last, now) {
+                if is_recent(caller.last, now) {
                     self.single.insert(tenants.clone(), caller.last);
                 }
                 return false;
             }
             caller.demand.tick(elapsed_us, caller.permits.in_use());
-            let wanted = caller.wanted();
+            let wanted = caller.expected_usage();
             let is_old = current.is_some_and(|slice| slice.is_old(now));
             let lacks = |slice: &Slice, amounts| !slice.covers(amounts, caller.limited);
             // The leader might have granted less than the node requested.
-            let is_low = current.is_none_or(|slice| lacks(slice, wanted) && lacks(slice, slice.amounts.one_of(2)));
+            let is_low = current.is_none_or(|slice| lacks(slice, wanted) && lacks(slice, slice.amounts.divide(2)));
             if is_old || is_low {
                 caller.request_next(tenants, of_all_kinds, requested);
             }
@@ -297,14 +298,14 @@ impl CallerSlices {
             }
 
             // Adjust the permits to the load, but ignore small fluctuations.
-            let permits_wanted = caller.demand.slice().permits;
+            let permits_wanted = caller.demand.target_size().permits;
             let permits_held = caller.permits.held();
             if permits_held < permits_wanted - permits_wanted / 4 {
                 caller.request_permits(tenants, requested);
             }
             let mut keep = permits_wanted.saturating_mul(2);
             if caller.current.is_none() {
-                caller.begin();
+                caller.start_interval();
                 keep = 0;
             }
             caller.permits.release(keep, permits, ended);
@@ -333,21 +334,28 @@ impl CallerSlices {
 
     /// Accepts a granted slice. Returns `false` if the slice was not requested or was already accepted. A slice from an
     /// earlier lease admits no requests.
-    pub(super) fn accept(&mut self, now: Boot, seq: u64, hold: &Hold, is_of_lease: bool, next_seq: &mut u64) -> bool {
+    pub(super) fn accept(
+        &mut self,
+        now: BootTime,
+        seq: u64,
+        hold: &Hold,
+        is_of_lease: bool,
+        next_seq: &mut u64,
+    ) -> bool {
         let Some(RequestedSlice { tenants, amounts, .. }) = self.requested.remove(&seq) else { return false };
         let amounts = hold.slice.unwrap_or(amounts);
-        if amounts.is_of_permits() {
+        if amounts.is_permits_only() {
             let caller = self.callers.entry(tenants.clone()).or_insert_with(|| Caller::new(&tenants));
             caller.permits.accept(&mut self.permits, seq, amounts.permits);
             return true;
         }
-        let left = self.learn_remaining(&tenants, hold, next_seq);
+        let left = self.update_remaining(&tenants, hold, next_seq);
         self.held.insert(seq, Slice::new(now, tenants.clone(), amounts, left));
         let caller = self.callers.entry(tenants.clone()).or_insert_with(|| Caller::new(&tenants));
         caller.next = None;
-        caller.begin();
+        caller.start_interval();
         let old = if is_of_lease { caller.current.replace(seq) } else { Some(seq) };
-        caller.request_permits(&tenants, &mut Requested { slices: &mut self.requested, next_seq });
+        caller.request_permits(&tenants, &mut SliceRequests { slices: &mut self.requested, next_seq });
         old.into_iter().for_each(|seq| self.retire(seq));
         true
     }
@@ -356,13 +364,13 @@ impl CallerSlices {
     ///
     /// The leader denied these requests because too little capacity remains. The caller's current slice stays in use
     /// until it is exhausted or old, and then the leader decides each request.
-    pub(super) fn drop_denied(&mut self, now: Boot, number: u64) {
+    pub(super) fn drop_denied(&mut self, now: BootTime, number: u64) {
         let is_denied = |slice: &RequestedSlice| slice.named.is_some_and(|named| named <= number);
         let denied = self.requested.extract_if(.., |_, slice| is_denied(slice));
         let denied: Vec<(u64, Tenants)> = denied.map(|(seq, slice)| (seq, slice.tenants)).collect();
         for (seq, tenants) in denied {
             // End the reservation in case it was granted after all.
-            self.ended.push(End { seq, used: None, requests: 0 });
+            self.ended.push(ReservationEnd { seq, used: None, requests: 0 });
             let Some(caller) = self.callers.get_mut(&tenants) else { continue };
             if caller.permits.next == Some(seq) {
                 caller.permits.next = None;
@@ -370,7 +378,8 @@ impl CallerSlices {
             }
             caller.next = None;
             let held = &self.held;
-            let is_over = |seq: &mut u64| held.get(seq).is_none_or(|slice| slice.is_over(now, caller.limited));
+            let is_over =
+                |seq: &mut u64| held.get(seq).is_none_or(|slice| slice.needs_replacement(now, caller.limited));
             if let Some(seq) = caller.current.take_if(is_over) {
                 // Assume that too little remains until the grant for an individual request shows otherwise.
                 caller.left = Spend::default();
@@ -380,22 +389,22 @@ impl CallerSlices {
     }
 
     /// Returns the unused capacity of the recalled limits to the ledger. The result is `true` if the recall is new.
-    pub(super) fn follow_recall(&mut self, recall: &SliceRecall) -> bool {
+    pub(super) fn apply_recall(&mut self, recall: &SliceRecall) -> bool {
         if recall.number <= self.recalled {
             return false;
         }
         self.recalled = recall.number;
         let is_recalled = |tenants: &Tenants| tenants.iter().any(|limits| recall.scopes.contains(&limits.scope));
         let recalled: Vec<Tenants> = self.callers.keys().filter(|tenants| is_recalled(tenants)).cloned().collect();
-        recalled.iter().for_each(|tenants| self.give_back(tenants));
+        recalled.iter().for_each(|tenants| self.release(tenants));
         true
     }
 
     /// Retires the slices of an expired lease, because the ledger has counted their leased units as spent. Slices that
     /// contain only quota tokens remain valid.
-    pub(super) fn begin_epoch(&mut self) {
+    pub(super) fn start_epoch(&mut self) {
         let held = &self.held;
-        let is_leased = |seq: &mut u64| held.get(seq).is_none_or(|slice| !slice.amounts.is_of_tokens());
+        let is_leased = |seq: &mut u64| held.get(seq).is_none_or(|slice| !slice.amounts.is_tokens_only());
         let mut ended = Vec::new();
         for caller in self.callers.values_mut() {
             ended.extend(caller.current.take_if(is_leased));
@@ -404,7 +413,7 @@ impl CallerSlices {
         ended.into_iter().for_each(|seq| self.retire(seq));
     }
 
-    pub(super) fn recalled(&self) -> u64 {
+    pub(super) fn last_recall(&self) -> u64 {
         self.recalled
     }
 
@@ -415,7 +424,7 @@ impl CallerSlices {
     }
 
     /// Removes and returns the slices that have ended since the last call.
-    pub(super) fn take_ended(&mut self) -> Vec<End> {
+    pub(super) fn take_ended(&mut self) -> Vec<ReservationEnd> {
         std::mem::take(&mut self.ended)
     }
 
@@ -427,13 +436,14 @@ impl CallerSlices {
     }
 
     /// Returns whether reservation `seq` is one of this node's slices, including a slice that has just ended.
-    pub(super) fn knows(&self, seq: u64) -> bool {
-        self.held.contains_key(&seq) || self.permits.knows(seq) || self.ended.iter().any(|end| end.seq == seq)
+    pub(super) fn contains(&self, seq: u64) -> bool {
+        self.held.contains_key(&seq) || self.permits.contains(seq) || self.ended.iter().any(|end| end.seq == seq)
     }
 
     /// Returns the number of the oldest reservation that has not ended.
-    pub(super) fn first(&self) -> Option<u64> {
-        let first = [self.held.keys().next().copied(), self.requested.keys().next().copied(), self.permits.first()];
+    pub(super) fn oldest_seq(&self) -> Option<u64> {
+        let first =
+            [self.held.keys().next().copied(), self.requested.keys().next().copied(), self.permits.oldest_seq()];
         first.into_iter().chain(self.ended.iter().map(|end| Some(end.seq))).flatten().min()
     }
 
@@ -444,12 +454,12 @@ impl CallerSlices {
     /// Returns the unspent tokens and requests in a caller's current slice.
     pub(super) fn unspent(&self, tenants: &Tenants) -> (u64, u64) {
         let slice = self.callers.get(tenants).and_then(|caller| self.held.get(&caller.current?));
-        let free = slice.map(|slice| slice.amounts.saturating_sub(slice.taken())).unwrap_or_default();
+        let free = slice.map(|slice| slice.amounts.saturating_sub(slice.committed_usage())).unwrap_or_default();
         (free.spend.tokens, free.requests)
     }
 
     /// Retires a caller's slices and cancels its pending slice requests.
-    fn give_back(&mut self, tenants: &Tenants) {
+    fn release(&mut self, tenants: &Tenants) {
         let Some(caller) = self.callers.get_mut(tenants) else { return };
         // Assume that too little remains until the grant for an individual request shows otherwise.
         caller.left = Spend::default();
@@ -463,7 +473,7 @@ impl CallerSlices {
     /// Cancels a slice request, and ends the reservation in case it was already granted.
     fn cancel(&mut self, seq: u64) {
         self.requested.remove(&seq);
-        self.ended.push(End { seq, used: None, requests: 0 });
+        self.ended.push(ReservationEnd { seq, used: None, requests: 0 });
     }
 
     fn retire(&mut self, seq: u64) {
@@ -476,7 +486,7 @@ impl CallerSlices {
 
     /// Ends a retired slice if its last request has completed.
     fn close(&mut self, seq: u64) {
-        if let Some(end) = self.held.get(&seq).and_then(|slice| slice.end(seq)) {
+        if let Some(end) = self.held.get(&seq).and_then(|slice| slice.final_usage(seq)) {
             self.held.remove(&seq);
             self.retired.remove(&seq);
             self.ended.push(end);
@@ -493,7 +503,7 @@ mod tests {
     fn request(caller: u32) -> Request {
         let mut id = [0; 16];
         id[..4].copy_from_slice(&caller.to_be_bytes());
-        let quotas = Quotas::default().with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(1_000_000)));
+        let quotas = Quotas::default().with(QuotaWindow::Month.budget(), Some(QuotaLimit::hard(1_000_000)));
         let scope = Scope { kind: ScopeKind::Key, id };
         let limits = TenantLimits { concurrent: Some(9), quotas, ..TenantLimits::unlimited(scope, 1) };
         let spend = Spend { cost_nano_usd: 5, ..Spend::tokens(100) };
@@ -504,25 +514,25 @@ mod tests {
     #[test]
     fn only_busy_callers_among_100_000_are_tracked_and_a_message_requests_few_slices() {
         let mut slices = CallerSlices::default();
-        slices.hold_all_kinds();
+        slices.enable_all_kinds();
         let mut next_seq = 1;
         let mut urgent = false;
         for caller in 0..100_000 {
             let times = if caller % 1_000 == 0 { 5 } else { 1 };
             for _ in 0..times {
-                slices.admit(Boot(0), &request(caller), true, Windows::default(), &mut next_seq, &mut urgent);
+                slices.admit(BootTime(0), &request(caller), true, Windows::default(), &mut next_seq, &mut urgent);
             }
         }
-        slices.tick(Boot(200_000), 200_000, &mut next_seq);
+        slices.tick(BootTime(200_000), 200_000, &mut next_seq);
         assert_eq!(slices.callers.len(), 100);
         assert!(slices.requests(1, false).len() <= SLICES_MAX);
         // The leader denies all slice requests, and the callers stop sending requests.
         for number in 2..=6 {
             slices.requests(number, false);
-            slices.drop_denied(Boot(300_000), number);
+            slices.drop_denied(BootTime(300_000), number);
         }
-        slices.tick(Boot(400_000), 200_000, &mut next_seq);
-        slices.tick(Boot(600_000), 200_000, &mut next_seq);
+        slices.tick(BootTime(400_000), 200_000, &mut next_seq);
+        slices.tick(BootTime(600_000), 200_000, &mut next_seq);
         assert_eq!(slices.callers.len(), 0);
         assert_eq!(slices.single.len(), 0);
     }

@@ -42,50 +42,51 @@ struct Sample {
 
 impl Demand {
     /// Returns the target size of the slice. The permit count includes the permits in use.
-    pub(super) fn slice(&self) -> Amounts {
+    pub(super) fn target_size(&self) -> Amounts {
         self.slice
     }
 
     /// Returns the tokens of the largest recent request.
-    pub(super) fn largest(&self) -> u64 {
+    pub(super) fn largest_request(&self) -> u64 {
         self.largest.tokens.max(self.now.largest.tokens)
     }
 
     /// Records an admitted request. `in_use` is the number of requests that are now running.
     pub(super) fn spend(&mut self, cost: Amounts, in_use: u64) {
         let permits = self.now.used.permits.max(in_use);
-        self.now.used = Amounts { permits, ..self.now.used.with(cost, u64::saturating_add) };
-        self.now.largest = largest_of(self.now.largest, Amounts { requests: 0, permits: 0, ..cost });
+        self.now.used = Amounts { permits, ..self.now.used.zip_with(cost, u64::saturating_add) };
+        self.now.largest = max_amounts(self.now.largest, Amounts { requests: 0, permits: 0, ..cost });
     }
 
     /// Records that requests with a combined `cost` did not fit in the slice.
     ///
     /// The target for each limit that fell short grows to twice what the load requires. For a load that has just
     /// started, the usage so far counts as the requirement, so the slice catches up within a few messages.
-    pub(super) fn miss(&mut self, cost: Amounts, lacked: Amounts, most: Amounts) {
-        let load = largest_of(self.load, self.now.used);
-        let grown = load.with(cost, |load, cost| load.saturating_mul(2).max(cost.saturating_mul(4)));
-        let missed = grown.with(most, u64::min).with(lacked, |grown, lacked| if lacked == 0 { 0 } else { grown });
-        self.missed = largest_of(self.missed, missed);
-        self.slice = largest_of(self.slice, self.missed);
+    pub(super) fn record_miss(&mut self, cost: Amounts, lacked: Amounts, most: Amounts) {
+        let load = max_amounts(self.load, self.now.used);
+        let grown = load.zip_with(cost, |load, cost| load.saturating_mul(2).max(cost.saturating_mul(4)));
+        let missed =
+            grown.zip_with(most, u64::min).zip_with(lacked, |grown, lacked| if lacked == 0 { 0 } else { grown });
+        self.missed = max_amounts(self.missed, missed);
+        self.slice = max_amounts(self.slice, self.missed);
     }
 
     /// Raises the target of a slice that is running low to twice the usage in this interval, which matters for a load
     /// that has just started. Returns whether the target grew.
     pub(super) fn grow(&mut self, most: Amounts) -> bool {
-        let missed = self.now.used.with(most, |used, most| used.saturating_mul(2).min(most));
-        self.missed = largest_of(self.missed, missed);
-        let slice = largest_of(self.slice, missed);
+        let missed = self.now.used.zip_with(most, |used, most| used.saturating_mul(2).min(most));
+        self.missed = max_amounts(self.missed, missed);
+        let slice = max_amounts(self.slice, missed);
         std::mem::replace(&mut self.slice, slice) != slice
     }
 
     /// Resets the history after an idle period, which counts as `known` intervals without usage.
-    pub(super) fn begin(&mut self, known: usize) {
+    pub(super) fn reset(&mut self, known: usize) {
         *self = Self { known, ..Self::default() };
     }
 
     /// Returns whether the history contains no usage, in which case it can be reset.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         let is_nothing = |sample: &Sample| sample.used == Amounts::default() && sample.largest == Amounts::default();
         self.slice == Amounts::default()
             && self.missed == Amounts::default()
@@ -107,11 +108,11 @@ impl Demand {
         self.now = Sample { used: Amounts { permits: in_use, ..Amounts::default() }, largest: Amounts::default() };
         self.missed = self.missed.map(|units| units - units.div_ceil(if is_idle { 2 } else { 8 }));
         let most = self.samples().map(|sample| sample.used.permits).max().unwrap_or(0);
-        self.largest = self.samples().map(|sample| sample.largest).fold(Amounts::default(), largest_of);
-        let lasts = std::array::from_fn(|kind| self.lasts(kind));
+        self.largest = self.samples().map(|sample| sample.largest).fold(Amounts::default(), max_amounts);
+        let lasts = std::array::from_fn(|kind| self.units_per_slice(kind));
         self.load =
-            largest_of(Amounts::new(lasts, if most == 0 { 0 } else { most + 2 * most.isqrt() + 1 }), self.largest);
-        self.slice = largest_of(self.load, self.missed);
+            max_amounts(Amounts::new(lasts, if most == 0 { 0 } else { most + 2 * most.isqrt() + 1 }), self.largest);
+        self.slice = max_amounts(self.load, self.missed);
     }
 
     fn push(&mut self, sample: Sample) {
@@ -125,7 +126,7 @@ impl Demand {
     }
 
     /// Returns the units of a rate limit that last for a slice's duration: the mean usage plus two standard deviations.
-    fn lasts(&self, kind: usize) -> u64 {
+    fn units_per_slice(&self, kind: usize) -> u64 {
         let known = self.known.max(1) as u128;
         let units = |sample: &Sample| u128::from(sample.used.rates()[kind]);
         let (sum, squares) = self.samples().map(units).fold((0u128, 0u128), |sums, used| {
@@ -145,13 +146,13 @@ fn intervals_in(elapsed_us: u64) -> usize {
 }
 
 /// Returns the number of known intervals after one more tick, for a pool that has received every tick.
-pub(super) fn known_after(known: usize, elapsed_us: u64) -> usize {
+pub(super) fn intervals_after_tick(known: usize, elapsed_us: u64) -> usize {
     let intervals = intervals_in(elapsed_us);
     if intervals > SAMPLES { 1 } else { (known + intervals).min(SAMPLES) }
 }
 
-fn largest_of(a: Amounts, b: Amounts) -> Amounts {
-    a.with(b, u64::max)
+fn max_amounts(a: Amounts, b: Amounts) -> Amounts {
+    a.zip_with(b, u64::max)
 }
 
 #[cfg(test)]
@@ -165,7 +166,7 @@ mod tests {
                 .for_each(|_| demand.spend(Amounts { tokens: 100, requests: 1, permits: 1, ..Amounts::default() }, 3));
             demand.tick(RENEW_US, 0);
         }
-        demand.slice()
+        demand.target_size()
     }
 
     #[test]
@@ -185,8 +186,8 @@ mod tests {
         let cost = Amounts { tokens: 100, requests: 1, permits: 1, ..Amounts::default() };
         (1..=60).for_each(|in_use| demand.spend(cost, in_use));
         let most = Amounts { tokens: 10_000, requests: 1_000, permits: 100, ..Amounts::default() };
-        demand.miss(cost, Amounts { permits: 0, ..cost }, most);
-        assert_eq!(demand.slice(), Amounts { tokens: 10_000, requests: 120, permits: 0, ..Amounts::default() });
+        demand.record_miss(cost, Amounts { permits: 0, ..cost }, most);
+        assert_eq!(demand.target_size(), Amounts { tokens: 10_000, requests: 120, permits: 0, ..Amounts::default() });
     }
 
     #[test]
@@ -196,21 +197,21 @@ mod tests {
         let mut known = 0;
         let mut tick = |demand: &mut Demand, elapsed_us| {
             demand.tick(elapsed_us, 0);
-            known = known_after(known, elapsed_us);
+            known = intervals_after_tick(known, elapsed_us);
             known
         };
         ticked.spend(cost, 1);
-        assert!((0..SAMPLES).all(|_| !ticked.is_over() && tick(&mut ticked, RENEW_US) <= SAMPLES));
+        assert!((0..SAMPLES).all(|_| !ticked.is_idle() && tick(&mut ticked, RENEW_US) <= SAMPLES));
         tick(&mut ticked, RENEW_US);
-        assert!(ticked.is_over());
+        assert!(ticked.is_idle());
         for elapsed_us in [RENEW_US, 100 * RENEW_US, RENEW_US, 3 * RENEW_US] {
             let known = tick(&mut ticked, elapsed_us);
             let mut left_alone = Demand::default();
-            left_alone.begin(known);
+            left_alone.reset(known);
             let after = |mut demand: Demand| {
                 demand.spend(cost, 1);
                 demand.tick(RENEW_US, 0);
-                demand.slice()
+                demand.target_size()
             };
             let same = Demand { samples: ticked.samples, next: ticked.next, known: ticked.known, ..Demand::default() };
             assert_eq!(after(left_alone), after(same));

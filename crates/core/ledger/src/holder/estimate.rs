@@ -1,13 +1,13 @@
 //! A node's estimate of when a request can be admitted, which is the basis for `Retry-After`.
 
-use super::holding::Holding;
+use super::holding::LocalPool;
 use super::{LeaseHolder, Request, WaitId};
 use crate::entry::Backlog;
 use crate::model::{BucketLimit, ByRate, Dimension};
-use crate::time::Boot;
+use crate::time::BootTime;
 
 /// The assumed duration of a request until one has completed. It is only used to estimate `Retry-After`.
-const UNKNOWN_US: u64 = 1_000_000;
+const DEFAULT_DURATION_US: u64 = 1_000_000;
 
 /// The upper bound for an estimate that is based on recent throughput, because future arrivals are unknown.
 ///
@@ -29,7 +29,7 @@ pub struct Estimate {
 pub(super) struct KnownBacklog {
     pub(super) backlog: Backlog,
     /// The time at which the reply arrived. The buckets have been refilling since then.
-    pub(super) at: Boot,
+    pub(super) at: BootTime,
     /// The number of this node's newest message that the leader had replied to at that time.
     pub(super) answered: u64,
 }
@@ -39,7 +39,7 @@ impl LeaseHolder {
     ///
     /// The waiting request `place` is part of the leader's backlog once the leader has replied to a message that
     /// contained it. Until then, or if `place` is `None`, the request's own size is added to the backlog.
-    pub fn estimate(&self, now: Boot, request: &Request, place: Option<WaitId>) -> Estimate {
+    pub fn estimate(&self, now: BootTime, request: &Request, place: Option<WaitId>) -> Estimate {
         let Some(holding) = self.pools.get(request.pool) else {
             return Estimate { wait_us: 0, dimension: Dimension::Requests };
         };
@@ -48,7 +48,7 @@ impl LeaseHolder {
         // A request that is already in the leader's backlog must not be counted twice.
         let named = place.and_then(|id| self.waiting.get(&id)?.first_named_in);
         let counted = named.is_some_and(|named| named <= *answered);
-        let own = if counted { [0; 4] } else { holding.terms.waits_for(request.spend) };
+        let own = if counted { [0; 4] } else { holding.terms.required_levels(request.spend) };
         let ahead = |waits: &[u64]| waits.iter().take(usize::from(request.priority.0) + 1).sum::<u64>();
         let limits = holding.terms.limits.rates();
         let waits: ByRate<u64> = std::array::from_fn(|kind| {
@@ -58,7 +58,7 @@ impl LeaseHolder {
         let longest = waits.into_iter().max().unwrap_or(0).max(backlog.rest_us);
         // The backlog is as old as the last reply, and the buckets have refilled since then.
         let refill_us = longest.saturating_sub(now.0.saturating_sub(at.0));
-        let places_us = places_us(now, holding, request, place.is_some(), ahead(&backlog.waiting[1]));
+        let places_us = permit_wait_us(now, holding, request, place.is_some(), ahead(&backlog.waiting[1]));
         // Requests are never served faster than the refill, so concurrency is the bottleneck only if they are served
         // much more slowly.
         let dimension = match places_us {
@@ -78,14 +78,14 @@ impl LeaseHolder {
 ///
 /// The estimate is based on how fast earlier requests were served. Without such data, it is based on the average
 /// request duration and on the `waiting` requests across the cluster.
-fn places_us(now: Boot, holding: &Holding, request: &Request, is_here: bool, waiting: u64) -> Option<u64> {
+fn permit_wait_us(now: BootTime, holding: &LocalPool, request: &Request, is_here: bool, waiting: u64) -> Option<u64> {
     // A node does not track the capacity of a pool's replicas.
     let most = holding.terms.limits.concurrent.or(request.replica.as_ref().map(|_| u64::MAX))?;
     let priority = request.priority.0;
     let known = holding.queue.wait_us(now, priority, is_here);
     let wait_us = known.unwrap_or_else(|| {
-        let ahead = holding.queue.ahead(priority).max(waiting) + u64::from(!is_here);
-        ahead.saturating_mul(holding.request_us.unwrap_or(UNKNOWN_US)) / most.max(1)
+        let ahead = holding.queue.count_ahead(priority).max(waiting) + u64::from(!is_here);
+        ahead.saturating_mul(holding.request_us.unwrap_or(DEFAULT_DURATION_US)) / most.max(1)
     });
     Some(wait_us.min(ESTIMATE_US_MAX))
 }

@@ -9,13 +9,13 @@ use std::collections::VecDeque;
 /// The reporting state of a value. A changed value is included in every message until one of those messages is
 /// acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Unacked {
+pub(super) struct AckState {
     dirty: bool,
     /// The number of the first message that included the value, or 0 if no message has included it.
     first: u64,
 }
 
-impl Unacked {
+impl AckState {
     pub(super) fn touch(&mut self) {
         *self = Self { dirty: true, first: 0 };
     }
@@ -65,7 +65,7 @@ impl Slice {
 struct Slot {
     open: u64,
     refund: Refund,
-    unacked: Unacked,
+    unacked: AckState,
 }
 
 impl Slot {
@@ -76,7 +76,7 @@ impl Slot {
 
 /// This node's state for one pool.
 #[derive(Debug)]
-pub(super) struct Holding {
+pub(super) struct LocalPool {
     pub(super) terms: PoolTerms,
     pub(super) rates: ByRate<Slice>,
     pub(super) permits: Slice,
@@ -95,13 +95,13 @@ pub(super) struct Holding {
     pub(super) is_pending: bool,
     /// Whether this process has ever used the pool, in which case the ledger might have state for it.
     pub(super) was_used: bool,
-    pub(super) unacked: Unacked,
+    pub(super) unacked: AckState,
     /// The refund slots in ascending order. The deque keeps its capacity, so recording a request does not allocate.
     slots: VecDeque<Slot>,
     demand: Demand,
 }
 
-impl Holding {
+impl LocalPool {
     pub(super) fn new(terms: PoolTerms) -> Self {
         Self {
             terms,
@@ -116,7 +116,7 @@ impl Holding {
             request_us: None,
             is_pending: false,
             was_used: false,
-            unacked: Unacked::default(),
+            unacked: AckState::default(),
             slots: VecDeque::new(),
             demand: Demand::default(),
         }
@@ -147,11 +147,11 @@ impl Holding {
 
     /// Spends `cost` from the slice.
     pub(super) fn spend(&mut self, cost: Amounts, slot: u64) {
-        self.spend_as(cost, cost, slot);
+        self.spend_with_demand(cost, cost, slot);
     }
 
     /// Spends `cost` from the slice, but counts only `demanded` toward the slice's target size.
-    fn spend_as(&mut self, cost: Amounts, demanded: Amounts, slot: u64) {
+    fn spend_with_demand(&mut self, cost: Amounts, demanded: Amounts, slot: u64) {
         if cost == Amounts::default() {
             return;
         }
@@ -169,7 +169,7 @@ impl Holding {
     pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, fills_gaps: bool) {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
-        self.spend_as(cost, if fills_gaps { Amounts::default() } else { cost }, slot);
+        self.spend_with_demand(cost, if fills_gaps { Amounts::default() } else { cost }, slot);
     }
 
     /// Records the units that a reservation in `slot` did not use.
@@ -253,14 +253,14 @@ impl Holding {
 
     /// Raises the slice's target size because the slice cannot cover another request in addition to the waiting
     /// requests.
-    pub(super) fn note_miss(&mut self, cost: Amounts) {
-        let lacked = cost.with(self.free(), u64::saturating_sub);
-        let together = self.queue.before_gaps() + 1;
-        self.demand.miss(cost.map(|units| units.saturating_mul(together)), lacked, self.most());
+    pub(super) fn record_miss(&mut self, cost: Amounts) {
+        let lacked = cost.zip_with(self.free(), u64::saturating_sub);
+        let together = self.queue.non_batch_count() + 1;
+        self.demand.record_miss(cost.map(|units| units.saturating_mul(together)), lacked, self.max_amounts());
     }
 
     /// Returns the pool's burst sizes and concurrency limit.
-    fn most(&self) -> Amounts {
+    fn max_amounts(&self) -> Amounts {
         let limits = self.terms.limits;
         let bursts = limits.rates().map(|limit| limit.map_or(0, |limit| limit.burst));
         Amounts::new(bursts, limits.concurrent.unwrap_or(0))
@@ -268,21 +268,21 @@ impl Holding {
 
     /// Updates the target size of a slice that is running low, and returns whether the target grew.
     pub(super) fn outgrows_slice(&mut self) -> bool {
-        let most = self.most();
+        let most = self.max_amounts();
         self.demand.grow(most)
     }
 
     /// Adjusts the slice's target size to the last interval's usage, and releases any capacity beyond twice the target.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
         self.demand.tick(elapsed_us, self.in_use);
-        let keep = self.demand.slice().map(|units| units.saturating_mul(2));
+        let keep = self.demand.target_size().map(|units| units.saturating_mul(2));
         self.release(Amounts { permits: keep.permits.saturating_sub(self.in_use), ..keep });
     }
 
     /// Returns whether the slice is running out early.
-    pub(super) fn runs_low(&self) -> bool {
+    pub(super) fn is_low(&self) -> bool {
         let limits = self.terms.limits;
-        let wanted = self.demand.slice().rates();
+        let wanted = self.demand.target_size().rates();
         let mut rates = limits.rates().into_iter().zip(self.rates).zip(wanted);
         rates.any(|((limit, slice), wanted)| limit.is_some() && wanted > 0 && slice.free() < wanted / 4)
             || (limits.concurrent.is_some() && self.permits_free() == 0)
@@ -300,7 +300,7 @@ impl Holding {
             if limited && free < wanted - wanted / 4 { wanted - free } else { 0 }
         };
         let limits = self.terms.limits;
-        let slice = self.demand.slice();
+        let slice = self.demand.target_size();
         let permits = self.permits_free() + self.in_use;
         let limited = limits.rates();
         let wanted = slice.rates();
@@ -313,23 +313,23 @@ impl Holding {
     /// Resumes tracking the demand for a pool that was idle for `known` intervals.
     pub(super) fn resume(&mut self, known: usize) {
         self.was_used = true;
-        self.demand.begin(known);
+        self.demand.reset(known);
     }
 
     /// Returns whether the pool was used recently.
     pub(super) fn is_in_use(&self) -> bool {
-        !self.demand.is_over()
+        !self.demand.is_idle()
     }
 
     /// Returns whether there is nothing left to report, request or clean up.
-    pub(super) fn is_at_rest(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.unacked.is_acked()
             && !self.slots.front().is_some_and(Slot::is_done)
             && self.shortfall() == Amounts::default()
     }
 
     /// Adds the duration of a completed request to the moving average.
-    pub(super) fn note_end(&mut self, took_us: u64) {
+    pub(super) fn record_duration(&mut self, took_us: u64) {
         self.request_us = Some(self.request_us.map_or(took_us, |request_us| (request_us * 7 + took_us) / 8));
     }
 
@@ -377,7 +377,7 @@ impl Holding {
     }
 
     /// Resets the counters for a new epoch. Only the requests in flight and the overruns carry over.
-    pub(super) fn begin_epoch(&mut self) {
+    pub(super) fn start_epoch(&mut self) {
         self.rates = ByRate::default();
         self.permits = Slice { granted: self.in_use, ..Slice::default() };
         self.permits_base = self.in_use;

@@ -2,8 +2,8 @@
 //!
 //! The cost of building a message to the leader depends only on those pools, and not on the total number of pools.
 
-use super::demand::known_after;
-use super::holding::Holding;
+use super::demand::intervals_after_tick;
+use super::holding::LocalPool;
 use crate::entry::{LeaseRequest, PoolReport};
 use crate::model::{PoolId, PoolTerms};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A node's state for all pools. A pool that is in none of the sets below holds no capacity and has not been used
 /// recently.
 #[derive(Debug, Default)]
-pub(super) struct Holdings {
-    rows: BTreeMap<PoolId, Holding>,
+pub(super) struct LocalPools {
+    rows: BTreeMap<PoolId, LocalPool>,
     /// The pools that have changed. A pool stays here until it has nothing left to report or request.
     pending: BTreeSet<PoolId>,
     /// The pools that are not pending, but for which the node holds capacity.
@@ -23,13 +23,13 @@ pub(super) struct Holdings {
     known: usize,
 }
 
-impl Holdings {
-    pub(super) fn get(&self, id: PoolId) -> Option<&Holding> {
+impl LocalPools {
+    pub(super) fn get(&self, id: PoolId) -> Option<&LocalPool> {
         self.rows.get(&id)
     }
 
     /// Returns a pool for modification, and marks it as pending.
-    pub(super) fn get_mut(&mut self, id: PoolId) -> Option<&mut Holding> {
+    pub(super) fn get_mut(&mut self, id: PoolId) -> Option<&mut LocalPool> {
         let holding = self.rows.get_mut(&id)?;
         if !holding.is_pending {
             holding.is_pending = true;
@@ -43,7 +43,7 @@ impl Holdings {
 
     /// Sets a pool's limits, and returns whether the change released any capacity.
     pub(super) fn set_terms(&mut self, id: PoolId, terms: PoolTerms) -> bool {
-        let known = self.rows.entry(id).or_insert_with(|| Holding::new(terms)).terms;
+        let known = self.rows.entry(id).or_insert_with(|| LocalPool::new(terms)).terms;
         if known == terms {
             return false;
         }
@@ -60,20 +60,20 @@ impl Holdings {
     }
 
     /// Returns whether any pool currently needs the lease.
-    pub(super) fn are_active(&self) -> bool {
+    pub(super) fn has_active(&self) -> bool {
         !self.held.is_empty() || self.pending().any(|(_, holding)| holding.is_active())
     }
 
     /// Ends an interval, and releases the capacity that is no longer in demand.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
-        self.known = known_after(self.known, elapsed_us);
+        self.known = intervals_after_tick(self.known, elapsed_us);
         let rows = &mut self.rows;
         let pending = &mut self.pending;
         pending.iter().for_each(|id| rows.get_mut(id).into_iter().for_each(|holding| holding.tick(elapsed_us)));
         let mut rests = |id: PoolId| {
             let Some(holding) = rows.get_mut(&id) else { return false };
             holding.tick(elapsed_us);
-            holding.is_pending = !holding.is_at_rest();
+            holding.is_pending = !holding.is_idle();
             if holding.is_pending {
                 pending.insert(id);
             }
@@ -85,7 +85,7 @@ impl Holdings {
 
     /// Returns the pool reports for message `number`. `next_slot` returns the earliest slot of the requests that are
     /// not admitted yet.
-    pub(super) fn report(&mut self, number: u64, next_slot: impl Fn(&Holding) -> u64) -> Vec<PoolReport> {
+    pub(super) fn report(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) -> Vec<PoolReport> {
         let rows = &mut self.rows;
         let reports = self.pending.iter().filter_map(|&id| {
             let holding = rows.get_mut(&id)?;
@@ -103,7 +103,7 @@ impl Holdings {
 
     /// Records that the ledger has applied message `number`. Pools with nothing left to report or request stop being
     /// pending.
-    pub(super) fn acknowledge(&mut self, number: u64, next_slot: impl Fn(&Holding) -> u64) {
+    pub(super) fn acknowledge(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) {
         let rows = &mut self.rows;
         let held = &mut self.held;
         let fading = &mut self.fading;
@@ -111,7 +111,7 @@ impl Holdings {
             let Some(holding) = rows.get_mut(&id) else { return false };
             let next = next_slot(holding);
             holding.acknowledge(number, next);
-            holding.is_pending = !holding.is_at_rest();
+            holding.is_pending = !holding.is_idle();
             if !holding.is_pending && holding.is_active() {
                 held.insert(id);
             } else if !holding.is_pending && holding.is_in_use() {
@@ -123,20 +123,20 @@ impl Holdings {
 
     /// Starts a new epoch for each pool that this process has ever used. The ledger cannot have lease state for any
     /// other pool.
-    pub(super) fn begin_epoch(&mut self) {
+    pub(super) fn start_epoch(&mut self) {
         let used = self.rows.iter().filter(|(_, holding)| holding.was_used).map(|(&id, _)| id);
         for id in used.collect::<Vec<_>>() {
-            self.get_mut(id).into_iter().for_each(Holding::begin_epoch);
+            self.get_mut(id).into_iter().for_each(LocalPool::start_epoch);
         }
     }
 
     /// Returns the pools for which the node might hold capacity.
-    pub(super) fn active(&self) -> impl Iterator<Item = (PoolId, &Holding)> {
+    pub(super) fn active(&self) -> impl Iterator<Item = (PoolId, &LocalPool)> {
         let ids = self.pending.iter().chain(&self.held);
         ids.filter_map(|&id| Some((id, self.rows.get(&id)?)))
     }
 
-    fn pending(&self) -> impl Iterator<Item = (PoolId, &Holding)> {
+    fn pending(&self) -> impl Iterator<Item = (PoolId, &LocalPool)> {
         self.pending.iter().filter_map(|&id| Some((id, self.rows.get(&id)?)))
     }
 }

@@ -5,12 +5,12 @@
 
 use super::WaitId;
 use crate::model::Priority;
-use crate::time::Boot;
+use crate::time::BootTime;
 use std::collections::BTreeMap;
 
-/// The minimum length of a measurement period. A period also covers at least `COUNTED` served requests.
-const COUNTED_US: u64 = 5_000_000;
-const COUNTED: u64 = 8;
+/// The minimum length of a measurement period. A period also covers at least `PERIOD_REQUESTS_MIN` served requests.
+const PERIOD_US_MIN: u64 = 5_000_000;
+const PERIOD_REQUESTS_MIN: u64 = 8;
 
 /// The waiting requests of one pool.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct LocalQueue {
     now: ServedCounts,
     before: ServedCounts,
     /// The time at which the last request was served, or at which the queue stopped being empty.
-    since: Boot,
+    since: BootTime,
 }
 
 /// The requests that were served in one measurement period. Only time during which requests were waiting is counted.
@@ -38,8 +38,8 @@ impl LocalQueue {
     }
 
     /// Returns the number of waiting requests, excluding batch requests.
-    pub(super) fn before_gaps(&self) -> u64 {
-        self.ahead(Priority::GAPS.0 - 1)
+    pub(super) fn non_batch_count(&self) -> u64 {
+        self.count_ahead(Priority::BATCH.0 - 1)
     }
 
     /// Returns the waiting requests in order of arrival.
@@ -47,7 +47,7 @@ impl LocalQueue {
         self.waits.keys().copied()
     }
 
-    pub(super) fn join(&mut self, now: Boot, id: WaitId, priority: u8) {
+    pub(super) fn push(&mut self, now: BootTime, id: WaitId, priority: u8) {
         if self.waits.is_empty() {
             self.since = now;
         }
@@ -55,7 +55,7 @@ impl LocalQueue {
         *self.waiting.entry(priority).or_default() += 1;
     }
 
-    pub(super) fn leave(&mut self, id: WaitId) -> Option<u8> {
+    pub(super) fn remove(&mut self, id: WaitId) -> Option<u8> {
         let priority = self.waits.remove(&id)?;
         if let Some(waiting) = self.waiting.get_mut(&priority) {
             *waiting -= 1;
@@ -64,18 +64,18 @@ impl LocalQueue {
     }
 
     /// Removes a request from the queue and counts it as served.
-    pub(super) fn leave_served(&mut self, now: Boot, id: WaitId) {
-        let Some(priority) = self.leave(id) else { return };
+    pub(super) fn remove_served(&mut self, now: BootTime, id: WaitId) {
+        let Some(priority) = self.remove(id) else { return };
         self.now.took_us += now.0.saturating_sub(self.since.0);
         self.since = now;
         *self.now.by_priority.entry(priority).or_default() += 1;
-        if self.now.took_us >= COUNTED_US && self.now.by_priority.values().sum::<u64>() >= COUNTED {
+        if self.now.took_us >= PERIOD_US_MIN && self.now.by_priority.values().sum::<u64>() >= PERIOD_REQUESTS_MIN {
             self.before = std::mem::take(&mut self.now);
         }
     }
 
     /// Returns the number of waiting requests that are ahead of a new request with this priority.
-    pub(super) fn ahead(&self, priority: u8) -> u64 {
+    pub(super) fn count_ahead(&self, priority: u8) -> u64 {
         self.waiting.range(..=priority).map(|(_, waiting)| waiting).sum()
     }
 
@@ -83,23 +83,24 @@ impl LocalQueue {
     /// recently.
     ///
     /// If `is_here` is set, the request is already counted among the waiting requests.
-    pub(super) fn wait_us(&self, now: Boot, priority: u8, is_here: bool) -> Option<u64> {
+    pub(super) fn wait_us(&self, now: BootTime, priority: u8, is_here: bool) -> Option<u64> {
         let itself = u64::from(!is_here);
-        let of_all = self.time_for_us(now, self.ahead(priority) + itself, self.served(0..=u8::MAX))?;
+        let of_all = self.service_time_us(now, self.count_ahead(priority) + itself, self.served_count(0..=u8::MAX))?;
         // If higher-priority requests keep arriving, this priority is served more slowly than the queue as a whole.
         let own = self.waiting.get(&priority).copied().filter(|&own| own > 0);
-        let of_own = own.and_then(|own| self.time_for_us(now, own + itself, self.served(priority..=priority)));
+        let of_own =
+            own.and_then(|own| self.service_time_us(now, own + itself, self.served_count(priority..=priority)));
         Some(of_all.max(of_own.unwrap_or(0)))
     }
 
-    fn served(&self, priorities: std::ops::RangeInclusive<u8>) -> u64 {
+    fn served_count(&self, priorities: std::ops::RangeInclusive<u8>) -> u64 {
         let of =
             |counts: &ServedCounts| counts.by_priority.range(priorities.clone()).map(|(_, served)| served).sum::<u64>();
         of(&self.before) + of(&self.now)
     }
 
     /// Estimates the time to serve `count` requests, given that `served` requests were served in the measured time.
-    fn time_for_us(&self, now: Boot, count: u64, served: u64) -> Option<u64> {
+    fn service_time_us(&self, now: BootTime, count: u64, served: u64) -> Option<u64> {
         if served == 0 {
             return None;
         }
@@ -120,17 +121,17 @@ mod tests {
 
     /// Builds a queue with one waiting request for each entry in `priorities`. Every second, the oldest request is
     /// served and a new request arrives.
-    fn drained(priorities: &[u8], seconds: u64) -> (LocalQueue, Boot) {
+    fn drained(priorities: &[u8], seconds: u64) -> (LocalQueue, BootTime) {
         let mut queue = LocalQueue::default();
         let next = |number: usize| priorities[number % priorities.len()];
         let mut waits = (0..).zip(0..).map(|(id, number)| (WaitId(id), next(number)));
         let first: Vec<_> = waits.by_ref().take(priorities.len()).collect();
-        first.iter().for_each(|&(id, priority)| queue.join(Boot(0), id, priority));
+        first.iter().for_each(|&(id, priority)| queue.push(BootTime(0), id, priority));
         for (second, (id, priority)) in (1..=seconds).zip(waits) {
-            queue.leave_served(Boot(second * SECOND), WaitId(second - 1));
-            queue.join(Boot(second * SECOND), id, priority);
+            queue.remove_served(BootTime(second * SECOND), WaitId(second - 1));
+            queue.push(BootTime(second * SECOND), id, priority);
         }
-        (queue, Boot(seconds * SECOND))
+        (queue, BootTime(seconds * SECOND))
     }
 
     #[test]
@@ -140,7 +141,7 @@ mod tests {
         assert_eq!(queue.wait_us(now, 5, true), Some(3 * SECOND));
         assert_eq!(queue.wait_us(now, 4, false), Some(SECOND), "who is more urgent comes next");
         // No request has been served for longer than usual.
-        assert!(queue.wait_us(Boot(now.0 + 30 * SECOND), 5, false) > Some(10 * SECOND));
+        assert!(queue.wait_us(BootTime(now.0 + 30 * SECOND), 5, false) > Some(10 * SECOND));
         assert_eq!(LocalQueue::default().wait_us(now, 5, false), None);
     }
 
@@ -154,20 +155,20 @@ mod tests {
     #[test]
     fn a_slowdown_of_a_pool_is_detected_quickly() {
         let mut queue = LocalQueue::default();
-        (0..1_030).for_each(|id| queue.join(Boot(0), WaitId(id), 5));
-        (0..1_000).for_each(|id| queue.leave_served(Boot(id * 1_000), WaitId(id)));
-        assert_eq!(queue.wait_us(Boot(999_000), 5, true), Some(29_970));
-        (1..=20).for_each(|second| queue.leave_served(Boot(second * SECOND), WaitId(999 + second)));
-        assert_eq!(queue.wait_us(Boot(20 * SECOND), 5, true), Some(10 * SECOND));
+        (0..1_030).for_each(|id| queue.push(BootTime(0), WaitId(id), 5));
+        (0..1_000).for_each(|id| queue.remove_served(BootTime(id * 1_000), WaitId(id)));
+        assert_eq!(queue.wait_us(BootTime(999_000), 5, true), Some(29_970));
+        (1..=20).for_each(|second| queue.remove_served(BootTime(second * SECOND), WaitId(999 + second)));
+        assert_eq!(queue.wait_us(BootTime(20 * SECOND), 5, true), Some(10 * SECOND));
     }
 
     #[test]
     fn time_with_an_empty_queue_does_not_count() {
         let mut queue = LocalQueue::default();
         for id in 0..10 {
-            queue.join(Boot(id * 1_000 * SECOND), WaitId(id), 5);
-            queue.leave_served(Boot(id * 1_000 * SECOND + SECOND), WaitId(id));
+            queue.push(BootTime(id * 1_000 * SECOND), WaitId(id), 5);
+            queue.remove_served(BootTime(id * 1_000 * SECOND + SECOND), WaitId(id));
         }
-        assert_eq!(queue.wait_us(Boot(u64::MAX), 5, false), Some(SECOND));
+        assert_eq!(queue.wait_us(BootTime(u64::MAX), 5, false), Some(SECOND));
     }
 }

@@ -4,15 +4,15 @@
 //! Any message can be lost, duplicated or reordered, so everything important is resent until it is acknowledged.
 
 use super::estimate::KnownBacklog;
-use super::{Holding, LeaseHolder, SentContact, WaitId, WaitOutcome, Waiting};
-use crate::entry::{Contact, LeaderDecision, PoolReply, QueuedRequest, Reply, Report};
+use super::{LeaseHolder, LocalPool, SentMessage, WaitId, WaitOutcome, WaitingRequest};
+use crate::entry::{LeaderDecision, NodeMessage, PoolReply, QueuedRequest, Reply, Report};
 use crate::model::Epoch;
-use crate::time::{Boot, LEASE_US, RENEW_US, Stamp, lease_end};
+use crate::time::{BootTime, LEASE_US, RENEW_US, Stamp, lease_end};
 use std::collections::BTreeMap;
 
 /// The maximum time between messages while there are started requests to report. The callers' rate limits refill only
 /// after that report. This is a batching delay and not a timeout.
-const STARTED_WITHIN_US: u64 = 50_000;
+const START_REPORT_DELAY_US: u64 = 50_000;
 
 /// The maximum number of waiting requests in one message. A new leader must be sent all waiting requests, and there can
 /// be many.
@@ -20,11 +20,11 @@ const QUEUED_MAX: usize = 4_096;
 
 impl LeaseHolder {
     /// Returns the time at which the next message is due, or `None` while the lease is not needed.
-    pub fn due(&self, now: Boot) -> Option<Boot> {
+    pub fn next_message_due(&self, now: BootTime) -> Option<BootTime> {
         if !self.up {
             return None;
         }
-        let open = self.may_send_from(now);
+        let open = self.earliest_send_time(now);
         if self.urgent {
             return Some(open);
         }
@@ -39,14 +39,14 @@ impl LeaseHolder {
             || !self.ends.is_empty()
             || !self.absorbed.is_empty()
             || self.caller_slices.is_active()
-            || self.pools.are_active();
-        let every_us = if self.absorbed.is_empty() { RENEW_US } else { STARTED_WITHIN_US };
-        active.then(|| open.max(Boot(self.last_sent.0 + every_us)))
+            || self.pools.has_active();
+        let every_us = if self.absorbed.is_empty() { RENEW_US } else { START_REPORT_DELAY_US };
+        active.then(|| open.max(BootTime(self.last_sent.0 + every_us)))
     }
 
     /// Builds the next message to the leader, if one is due.
-    pub fn contact(&mut self, now: Boot) -> Option<Contact> {
-        if self.due(now).is_none_or(|due| due > now) {
+    pub fn next_message(&mut self, now: BootTime) -> Option<NodeMessage> {
+        if self.next_message_due(now).is_none_or(|due| due > now) {
             return None;
         }
         self.now = now;
@@ -81,11 +81,11 @@ impl LeaseHolder {
         }
         self.urgent = self.caller_slices.has_more_requests();
         self.last_sent = now;
-        self.in_flight = Some(SentContact { number: self.number, at: now, deferrable });
+        self.in_flight = Some(SentMessage { number: self.number, at: now, deferrable });
         self.unanswered_since.get_or_insert(now);
         let report = self.report();
-        let queued = self.requests_to_name(now, is_overtaking);
-        Some(Contact {
+        let queued = self.requests_to_send(now, is_overtaking);
+        Some(NodeMessage {
             who: self.who,
             number: self.number,
             sent: now,
@@ -94,7 +94,7 @@ impl LeaseHolder {
             queued,
             lease_requests,
             slices,
-            recalled: self.caller_slices.recalled(),
+            recalled: self.caller_slices.last_recall(),
             deferrable,
         })
     }
@@ -103,7 +103,7 @@ impl LeaseHolder {
     /// time thereby keeps its place in the queue.
     pub fn backdate(&mut self, id: WaitId, waited_us: u64) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
-            waiting.since = Boot(waiting.since.0.saturating_sub(waited_us));
+            waiting.since = BootTime(waiting.since.0.saturating_sub(waited_us));
         }
     }
 
@@ -112,9 +112,9 @@ impl LeaseHolder {
     /// Each request is resent periodically, because the leader might have dropped it or the decision might have been
     /// lost. An overtaking message repeats the unacknowledged requests, because the leader ignores the requests in a
     /// message that arrives after a newer message.
-    fn requests_to_name(&mut self, now: Boot, is_overtaking: bool) -> Vec<QueuedRequest> {
+    fn requests_to_send(&mut self, now: BootTime, is_overtaking: bool) -> Vec<QueuedRequest> {
         let mut queued = Vec::new();
-        if self.is_cut_off(now) {
+        if self.is_partitioned(now) {
             // The node might serve these requests itself while it is cut off, and would have to cancel each request
             // that it had sent.
             return queued;
@@ -147,21 +147,21 @@ impl LeaseHolder {
     }
 
     /// Applies a reply, and returns the leader's decisions on waiting requests.
-    pub(super) fn apply_reply(&mut self, now: Boot, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
+    pub(super) fn apply_reply(&mut self, now: BootTime, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
         // Replies to an earlier process or lease refer to units that no longer exist.
         let is_same_process = (reply.who.node, reply.who.incarnation) == (self.who.node, self.who.incarnation);
         if !self.up || !is_same_process || reply.who.epoch < self.who.epoch {
             return Vec::new();
         }
         if reply.who.epoch > self.who.epoch {
-            self.begin_epoch(reply.who.epoch);
+            self.start_epoch(reply.who.epoch);
         }
         if reply.term > self.term {
-            self.meet_new_leader(reply);
+            self.handle_new_leader(reply);
         }
         self.stamp = self.stamp.max(reply.stamp);
         // The node sent no waiting requests while it was cut off, so the leader does not have them.
-        self.urgent |= self.is_cut_off(now) && !self.waiting.is_empty();
+        self.urgent |= self.is_partitioned(now) && !self.waiting.is_empty();
         self.unanswered_since = None;
 
         // Renew the lease before applying the decisions, because a grant can be used only under a valid lease.
@@ -182,13 +182,13 @@ impl LeaseHolder {
         if let Some((number, _)) = reply.answers_to {
             self.caller_slices.drop_denied(now, number);
         }
-        self.urgent |= self.caller_slices.follow_recall(&reply.recall);
+        self.urgent |= self.caller_slices.apply_recall(&reply.recall);
         outcomes
     }
 
     /// Marks all waiting requests for resending, because a new leader has only the requests from messages that it
     /// received.
-    fn meet_new_leader(&mut self, reply: &Reply) {
+    fn handle_new_leader(&mut self, reply: &Reply) {
         self.term = reply.term;
         let answered = reply.answers_to.map(|(number, _)| number);
         for waiting in self.waiting.values_mut() {
@@ -216,7 +216,7 @@ impl LeaseHolder {
         self.pools.acknowledge(number, |holding| next_slot(self.stamp, &self.waiting, holding));
     }
 
-    fn apply_pool_reply(&mut self, now: Boot, reply: &Reply, pool: &PoolReply) {
+    fn apply_pool_reply(&mut self, now: BootTime, reply: &Reply, pool: &PoolReply) {
         let Some(holding) = self.pools.get_mut(pool.pool) else { return };
         // Granted totals only grow within an epoch, so an old reply has no effect.
         for (slice, granted) in holding.rates.iter_mut().zip(pool.granted.rates()) {
@@ -239,7 +239,7 @@ impl LeaseHolder {
 
     /// Applies the leader's decision on one request. Returns the outcome if the request is still waiting and the
     /// decision is still usable.
-    fn apply_decision(&mut self, now: Boot, seq: u64, decision: &LeaderDecision) -> Option<(WaitId, WaitOutcome)> {
+    fn apply_decision(&mut self, now: BootTime, seq: u64, decision: &LeaderDecision) -> Option<(WaitId, WaitOutcome)> {
         let Some(id) = self.by_seq.get(&seq).copied() else {
             self.apply_decision_without_wait(now, seq, decision);
             return None;
@@ -254,8 +254,8 @@ impl LeaseHolder {
                     // number.
                     self.urgent = true;
                     self.end(seq, None);
-                    let seq = self.number_request(id);
-                    self.waiting.insert(id, waiting.renumbered(seq));
+                    let seq = self.assign_seq(id);
+                    self.waiting.insert(id, waiting.with_seq(seq));
                     return None;
                 };
                 // Only requests that waited in the leader's queue show how fast it moves.
@@ -279,17 +279,17 @@ impl LeaseHolder {
 
     /// Handles a grant for which no request is waiting. The grant is a caller slice, a duplicate, or a grant for a
     /// request that has left the queue, in which case it is returned.
-    fn apply_decision_without_wait(&mut self, now: Boot, seq: u64, decision: &LeaderDecision) {
+    fn apply_decision_without_wait(&mut self, now: BootTime, seq: u64, decision: &LeaderDecision) {
         let LeaderDecision::Granted { epoch, hold, .. } = decision else { return };
         let is_of_lease = *epoch == self.who.epoch;
         if self.caller_slices.accept(now, seq, hold, is_of_lease, &mut self.next_seq) {
             return;
         }
         let runs = self.held.contains_key(&seq)
-            || self.caller_slices.knows(seq)
+            || self.caller_slices.contains(seq)
             || self.absorbed.iter().any(|&(known, _)| known == seq);
         let ended = self.ends.iter().any(|(end, _)| end.seq == seq);
-        if !runs && !ended && seq >= self.low() {
+        if !runs && !ended && seq >= self.low_water_mark() {
             self.urgent = true;
             self.end(seq, None);
         }
@@ -297,37 +297,41 @@ impl LeaseHolder {
 
     /// Starts a new epoch after the ledger has expired the lease. All grants under the old lease are void, and waiting
     /// requests are sent again.
-    fn begin_epoch(&mut self, epoch: Epoch) {
+    fn start_epoch(&mut self, epoch: Epoch) {
         self.who.epoch = epoch;
-        self.lease_until = Boot(0);
+        self.lease_until = BootTime(0);
         self.in_flight = None;
         self.urgent = true;
         self.absorbed.clear();
-        self.pools.begin_epoch();
-        self.caller_slices.begin_epoch();
+        self.pools.start_epoch();
+        self.caller_slices.start_epoch();
         for (id, waiting) in std::mem::take(&mut self.waiting) {
             // Under its old sequence number, the request might have been granted units from the old lease.
             self.by_seq.remove(&waiting.seq);
             if waiting.was_named {
                 self.end(waiting.seq, None);
             }
-            let seq = self.number_request(id);
-            self.waiting.insert(id, waiting.renumbered(seq));
+            let seq = self.assign_seq(id);
+            self.waiting.insert(id, waiting.with_seq(seq));
         }
     }
 
     /// Returns the sequence number below which every reservation has ended and has been reported.
-    fn low(&self) -> u64 {
+    fn low_water_mark(&self) -> u64 {
         let waiting = self.by_seq.keys().next().copied();
         let held = self.held.keys().next().copied();
         let absorbed = self.absorbed.iter().map(|&(seq, _)| seq).min();
         let ends = self.ends.iter().map(|(end, _)| end.seq).min();
-        [waiting, held, absorbed, ends, self.caller_slices.first()].into_iter().flatten().min().unwrap_or(self.next_seq)
+        [waiting, held, absorbed, ends, self.caller_slices.oldest_seq()]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(self.next_seq)
     }
 
     fn report(&mut self) -> Report {
         let number = self.number;
-        let low = self.low();
+        let low = self.low_water_mark();
         let absorbed = self.absorbed.iter_mut().filter_map(|(seq, unacked)| unacked.report_in(number).then_some(*seq));
         let absorbed = absorbed.collect();
         let ends = self.ends.iter_mut().filter_map(|(end, unacked)| unacked.report_in(number).then_some(*end));
@@ -340,7 +344,7 @@ impl LeaseHolder {
 
 /// Returns the oldest slot that a request which is not admitted yet can refund to. The first waiting request is the
 /// oldest.
-fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, Waiting>, holding: &Holding) -> u64 {
+fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, WaitingRequest>, holding: &LocalPool) -> u64 {
     let first = holding.queue.ids().next().and_then(|id| waiting.get(&id));
     first.map_or(now, |first| first.stamp).slot()
 }

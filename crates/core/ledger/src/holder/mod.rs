@@ -21,24 +21,25 @@ mod pacing;
 mod replica_lag;
 
 pub use estimate::Estimate;
-pub use held_capacity::Held;
+pub use held_capacity::HeldCapacity;
 
 #[cfg(test)]
 mod tests;
 
 pub use crate::entry::Request;
-use crate::entry::{Amounts, End, Hold, LeaseId, QueuedRequest, ReplicaId, Retry};
+use crate::entry::{Amounts, Hold, LeaseId, QueuedRequest, ReplicaId, ReservationEnd, Retry};
 use crate::model::{
-    Counted, Dimension, Epoch, Incarnation, NodeId, PoolId, PoolTerms, Scope, Spend, TenantLimits, Tenants, Windows,
+    CountedQuotas, Dimension, Epoch, Incarnation, NodeId, PoolId, PoolTerms, Scope, Spend, TenantLimits, Tenants,
+    Windows,
 };
 use crate::rules::Rules;
-use crate::time::{Boot, LEASE_US, RENEW_US, SEND_WITHIN_US, Stamp};
+use crate::time::{BootTime, LEASE_US, RENEW_US, SEND_TIMEOUT_US, Stamp};
 use caller_slices::CallerSlices;
 use estimate::KnownBacklog;
-use holding::{Holding, Unacked};
-use holdings::Holdings;
+use holding::{AckState, LocalPool};
+use holdings::LocalPools;
 use own_shares::OwnShares;
-use pacing::{Pacing, SentContact};
+use pacing::{Pacing, SentMessage};
 use replica_lag::ReplicaLag;
 use std::collections::BTreeMap;
 
@@ -56,14 +57,14 @@ pub struct Ticket {
     /// The pool's tokens that were spent under this lease, including this request's tokens.
     spent: u64,
     /// The time at which the ticket was issued.
-    since: Boot,
+    since: BootTime,
     /// The reservation that holds the tenants' capacity: either the request's own or a caller slice.
     seq: Option<u64>,
     /// The request's maximum usage.
     worst: Spend,
     left: RemainingQuota,
     source: TicketSource,
-    send_by: Boot,
+    send_by: BootTime,
     replica: Option<ReplicaId>,
     fills_gaps: bool,
 }
@@ -78,7 +79,7 @@ pub struct RemainingQuota {
     /// The session's remaining budget in nano-USD, and its remaining tokens.
     pub session: [Option<u64>; 2],
     /// The quotas that the request counts toward.
-    pub counted: Counted,
+    pub counted: CountedQuotas,
 }
 
 /// The source of a ticket's capacity.
@@ -143,29 +144,29 @@ pub struct LeaseHolder {
     rules: Rules,
     who: LeaseId,
     up: bool,
-    lease_until: Boot,
+    lease_until: BootTime,
     /// The time until which the lease is kept alive for requests that consume none of its capacity.
-    free_until: Boot,
+    free_until: BootTime,
     stamp: Stamp,
     /// The most recent time that was passed in.
-    now: Boot,
-    pools: Holdings,
+    now: BootTime,
+    pools: LocalPools,
     backlogs: BTreeMap<PoolId, KnownBacklog>,
-    waiting: BTreeMap<WaitId, Waiting>,
+    waiting: BTreeMap<WaitId, WaitingRequest>,
     by_seq: BTreeMap<u64, WaitId>,
     next_seq: u64,
     next_wait: u64,
-    absorbed: Vec<(u64, Unacked)>,
-    ends: Vec<(End, Unacked)>,
+    absorbed: Vec<(u64, AckState)>,
+    ends: Vec<(ReservationEnd, AckState)>,
     /// The running reservations that hold tenant capacity, and whether completing each releases any capacity.
     held: BTreeMap<u64, bool>,
     term: u64,
     number: u64,
-    in_flight: Option<SentContact>,
+    in_flight: Option<SentMessage>,
     pacing: Pacing,
-    last_sent: Boot,
-    unanswered_since: Option<Boot>,
-    last_tick: Boot,
+    last_sent: BootTime,
+    unanswered_since: Option<BootTime>,
+    last_tick: BootTime,
     urgent: bool,
     /// The quota windows according to the node's wall clock.
     windows: Windows,
@@ -179,14 +180,14 @@ pub struct LeaseHolder {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct WaitingRequest {
     request: Request,
     seq: u64,
-    since: Boot,
+    since: BootTime,
     /// The latest known ledger time when the request arrived. Its refund slot cannot be earlier.
     stamp: Stamp,
     /// The time at which the request was last sent to the leader, or `None` if the leader might not have it.
-    named_at: Option<Boot>,
+    named_at: Option<BootTime>,
     /// The number of the first message that sent the request to the current leader.
     first_named_in: Option<u64>,
     /// Whether the request was ever sent under its current sequence number, so that some leader might have it.
@@ -205,7 +206,7 @@ impl Ticket {
     }
 
     /// Returns the caller's remaining quotas.
-    pub fn left(&self) -> RemainingQuota {
+    pub fn remaining_quota(&self) -> RemainingQuota {
         self.left
     }
 
@@ -216,7 +217,7 @@ impl Ticket {
 
     /// Returns the pool's tokens that the node has spent under the ticket's lease, including this request's tokens. The
     /// last such value in the journal shows how much of a lost slice was never spent.
-    pub fn spent(&self) -> u64 {
+    pub fn tokens_spent(&self) -> u64 {
         self.spent
     }
 
@@ -233,11 +234,11 @@ impl LeaseHolder {
             rules,
             who: LeaseId::default(),
             up: false,
-            lease_until: Boot(0),
-            free_until: Boot(0),
+            lease_until: BootTime(0),
+            free_until: BootTime(0),
             stamp: Stamp(0),
-            now: Boot(0),
-            pools: Holdings::default(),
+            now: BootTime(0),
+            pools: LocalPools::default(),
             backlogs: BTreeMap::new(),
             waiting: BTreeMap::new(),
             by_seq: BTreeMap::new(),
@@ -250,9 +251,9 @@ impl LeaseHolder {
             number: 0,
             in_flight: None,
             pacing: Pacing::default(),
-            last_sent: Boot(0),
+            last_sent: BootTime(0),
             unanswered_since: None,
-            last_tick: Boot(0),
+            last_tick: BootTime(0),
             urgent: false,
             windows: Windows::default(),
             ledger_windows: Windows::default(),
@@ -280,8 +281,8 @@ impl LeaseHolder {
     }
 
     /// Enables slices of all caller limits instead of only token quotas. The cluster level must support this.
-    pub fn hold_all_kinds(&mut self) {
-        self.caller_slices.hold_all_kinds();
+    pub fn enable_all_kinds(&mut self) {
+        self.caller_slices.enable_all_kinds();
     }
 
     /// Sets a pool's limits. Added and removed limits take effect at the next admission.
@@ -292,7 +293,7 @@ impl LeaseHolder {
     /// Records that a pool's provider requested a backoff in the log entry at `index`.
     ///
     /// The node returns its unused capacity, and sends new requests to the leader until the leader lifts the backoff.
-    pub fn rest_pool(&mut self, id: PoolId, index: u64) {
+    pub fn back_off_pool(&mut self, id: PoolId, index: u64) {
         let Some(holding) = self.pools.get_mut(id).filter(|holding| holding.reply_index < index) else { return };
         holding.reply_index = index;
         holding.contended = true;
@@ -305,19 +306,19 @@ impl LeaseHolder {
         let gone = self.waiting.iter().filter(|(_, waiting)| !known(waiting.request.pool)).map(|(&id, _)| id);
         let gone: Vec<_> = gone.collect();
         for &id in &gone {
-            self.leave(id);
+            self.cancel_wait(id);
         }
         gone
     }
 
     /// Decides whether a request is admitted immediately or has to wait for the leader.
-    pub fn admit(&mut self, now: Boot, request: &Request) -> Decision {
+    pub fn admit(&mut self, now: BootTime, request: &Request) -> Decision {
         self.now = now;
         let Some(holding) = self.pools.get_mut(request.pool) else { return Decision::NoPool };
 
         // A request that can never fit in a limit would wait forever.
-        if let Some((dimension, most)) = holding.terms.never_fits(request.spend)
-            && !self.own_shares.could_take(request)
+        if let Some((dimension, most)) = holding.terms.exceeded_limit(request.spend)
+            && !self.own_shares.can_ever_admit(request)
         {
             return Decision::Never { dimension, most };
         }
@@ -327,11 +328,11 @@ impl LeaseHolder {
         let cost = holding.cost(request.spend);
         let leased = self.up && (!self.rules.holder_checks_expiry || now < self.lease_until);
         // Only the leader can place a request on a replica or find spare capacity for a batch request.
-        let is_for_slices = request.replica.is_none() && !request.fills_gaps();
+        let is_for_slices = request.replica.is_none() && !request.is_batch();
         let is_green = leased && !holding.contended && holding.covers(cost) && is_for_slices;
 
         // If the caller has limits, a slice of those limits must also cover the request.
-        let is_lendable = is_for_slices && self.caller_slices.may_hold(&request.tenants);
+        let is_lendable = is_for_slices && self.caller_slices.can_hold(&request.tenants);
         let caller_slice = if !holding.contended && is_lendable && !request.tenants.is_empty() {
             // Slices count toward whole days.
             let days = Windows { quarter: 0, ..self.ledger_windows };
@@ -343,13 +344,13 @@ impl LeaseHolder {
         if is_green && (caller_slice.is_some() || request.tenants.is_empty()) {
             if cost == Amounts::default() {
                 // The counters do not show that the pool is in use, but the next request will also need the lease.
-                self.free_until = Boot(now.0 + LEASE_US);
+                self.free_until = BootTime(now.0 + LEASE_US);
             }
             let slot = self.stamp.slot();
             holding.spend(cost, slot);
             // Request more units before the slice runs out. Do so immediately if the load is growing, and otherwise at
             // most a few times per renewal interval.
-            if holding.runs_low() && (holding.outgrows_slice() || now.0 >= self.last_sent.0 + RENEW_US / 4) {
+            if holding.is_low() && (holding.outgrows_slice() || now.0 >= self.last_sent.0 + RENEW_US / 4) {
                 self.urgent = true;
             }
             let spent = holding.tokens_spent();
@@ -364,38 +365,38 @@ impl LeaseHolder {
                 worst: request.spend,
                 left: caller_slice.map(|(_, left)| left).unwrap_or_default(),
                 source: TicketSource::Lease,
-                send_by: self.send_by(now),
+                send_by: self.send_deadline(now),
                 replica: None,
                 fills_gaps: false,
             });
         }
 
         // The node's own share does not need the leader, but requests that are already waiting here go first.
-        if holding.queue.before_gaps() == 0
+        if holding.queue.non_batch_count() == 0
             && let Some(ticket) = self.admit_from_share(now, request)
         {
             return Decision::Go(ticket);
         }
 
         // Never reject here, because the leader might have capacity that this node lacks.
-        let id = self.wait(now, request);
+        let id = self.enqueue(now, request);
         if let Some(holding) = self.pools.get_mut(request.pool) {
             // A larger slice helps only if the node could have admitted the request locally.
             if !holding.contended && is_lendable {
-                holding.note_miss(cost);
+                holding.record_miss(cost);
             }
-            holding.queue.join(now, id, request.priority.0);
+            holding.queue.push(now, id, request.priority.0);
         }
         Decision::Wait(id)
     }
 
     /// Returns whether the request's headers can still be sent (rule g).
-    pub fn may_send(&self, now: Boot, ticket: &Ticket) -> bool {
+    pub fn can_send(&self, now: BootTime, ticket: &Ticket) -> bool {
         !self.rules.send_checked_again || now < ticket.send_by
     }
 
     /// Releases the ticket of a request that was never sent.
-    pub fn give_back(&mut self, ticket: Ticket) {
+    pub fn release(&mut self, ticket: Ticket) {
         self.finish(&ticket, None);
     }
 
@@ -405,7 +406,7 @@ impl LeaseHolder {
     }
 
     /// Removes a waiting request from the queue.
-    pub fn leave(&mut self, id: WaitId) {
+    pub fn cancel_wait(&mut self, id: WaitId) {
         let Some(waiting) = self.waiting.remove(&id) else { return };
         self.by_seq.remove(&waiting.seq);
         self.leave_queue(waiting.request.pool, id);
@@ -416,57 +417,58 @@ impl LeaseHolder {
     }
 
     /// Returns the time since which the node has been waiting for a reply, if it is waiting.
-    pub fn unanswered_since(&self) -> Option<Boot> {
+    pub fn unanswered_since(&self) -> Option<BootTime> {
         self.unanswered_since
     }
 
     /// Returns the node's ID, incarnation and lease epoch.
-    pub fn who(&self) -> LeaseId {
+    pub fn lease_id(&self) -> LeaseId {
         self.who
     }
 
     /// Returns the time at which the lease expires on the node's own clock.
-    pub fn lease_until(&self) -> Boot {
+    pub fn lease_until(&self) -> BootTime {
         self.lease_until
     }
 
     /// Returns the node's `(requests in flight, unspent tokens, unspent requests)` for a pool.
-    pub fn holds(&self, pool: PoolId) -> (u64, u64, u64) {
-        let unspent = |holding: &Holding| (holding.in_use, holding.free().tokens, holding.free().requests);
+    pub fn pool_holdings(&self, pool: PoolId) -> (u64, u64, u64) {
+        let unspent = |holding: &LocalPool| (holding.in_use, holding.free().tokens, holding.free().requests);
         self.pools.get(pool).map_or((0, 0, 0), unspent)
     }
 
     /// Returns the unspent `(tokens, requests)` that the node holds of a caller's rate limits.
-    pub fn holds_of_caller(&self, tenants: &Tenants) -> (u64, u64) {
+    pub fn caller_holdings(&self, tenants: &Tenants) -> (u64, u64) {
         self.caller_slices.unspent(tenants)
     }
 
     #[cfg(test)]
-    pub(crate) fn seq_of(&self, id: WaitId) -> Option<u64> {
+    pub(crate) fn wait_seq(&self, id: WaitId) -> Option<u64> {
         self.waiting.get(&id).map(|waiting| waiting.seq)
     }
 
-    fn send_by(&self, now: Boot) -> Boot {
-        let soon = Boot(now.0 + SEND_WITHIN_US);
+    fn send_deadline(&self, now: BootTime) -> BootTime {
+        let soon = BootTime(now.0 + SEND_TIMEOUT_US);
         // This cap is part of rule (b), so disabling the expiration check must also disable the cap.
         if self.rules.holder_checks_expiry { soon.min(self.lease_until) } else { soon }
     }
 
-    fn wait(&mut self, now: Boot, request: &Request) -> WaitId {
+    fn enqueue(&mut self, now: BootTime, request: &Request) -> WaitId {
         let id = WaitId(self.next_wait);
         self.next_wait += 1;
-        let seq = self.number_request(id);
+        let seq = self.assign_seq(id);
         let request = request.clone();
         let named_at = None;
         let first_named_in = None;
         let was_named = false;
-        let waiting = Waiting { request, seq, since: now, stamp: self.stamp, named_at, first_named_in, was_named };
+        let waiting =
+            WaitingRequest { request, seq, since: now, stamp: self.stamp, named_at, first_named_in, was_named };
         self.waiting.insert(id, waiting);
         self.urgent = true;
         id
     }
 
-    fn number_request(&mut self, id: WaitId) -> u64 {
+    fn assign_seq(&mut self, id: WaitId) -> u64 {
         let seq = self.next_seq;
         self.next_seq += 1;
         self.by_seq.insert(seq, id);
@@ -499,7 +501,7 @@ impl LeaseHolder {
                 holding.close_slot(ticket.slot);
             }
             if permits > 0 && used.is_some() {
-                holding.note_end(took_us);
+                holding.record_duration(took_us);
             }
             if permits > 0 && holding.free_permit(is_of_lease && !ticket.fills_gaps) {
                 self.urgent = true;
@@ -516,43 +518,44 @@ impl LeaseHolder {
 
     /// Queues the end of a reservation for the next message.
     fn end(&mut self, seq: u64, used: Option<Spend>) {
-        self.report_end(End { seq, used, requests: 0 });
+        self.report_end(ReservationEnd { seq, used, requests: 0 });
     }
 
-    fn report_end(&mut self, end: End) {
-        let mut unacked = Unacked::default();
+    fn report_end(&mut self, end: ReservationEnd) {
+        let mut unacked = AckState::default();
         unacked.touch();
         self.ends.push((end, unacked));
     }
 
     fn leave_queue(&mut self, pool: PoolId, id: WaitId) {
-        self.pools.get_mut(pool).into_iter().for_each(|holding| _ = holding.queue.leave(id));
+        self.pools.get_mut(pool).into_iter().for_each(|holding| _ = holding.queue.remove(id));
     }
 
     /// Removes a request from the local queue and counts it as served.
-    fn leave_queue_served(&mut self, now: Boot, pool: PoolId, id: WaitId) {
-        self.pools.get_mut(pool).into_iter().for_each(|holding| holding.queue.leave_served(now, id));
+    fn leave_queue_served(&mut self, now: BootTime, pool: PoolId, id: WaitId) {
+        self.pools.get_mut(pool).into_iter().for_each(|holding| holding.queue.remove_served(now, id));
     }
 
     /// Turns a granted hold into a ticket. Returns `None` if the grant arrived too late and must be returned.
-    fn accept_grant(&mut self, now: Boot, waiting: &Waiting, epoch: Epoch, hold: &Hold) -> Option<Ticket> {
+    fn accept_grant(&mut self, now: BootTime, waiting: &WaitingRequest, epoch: Epoch, hold: &Hold) -> Option<Ticket> {
         let leased = !self.rules.holder_checks_expiry || now < self.lease_until;
         if epoch != self.who.epoch || !leased {
             return None;
         }
         let slot = hold.slot;
         let holding = self.pools.get_mut(waiting.request.pool)?;
-        let fills_gaps = waiting.request.fills_gaps();
+        let fills_gaps = waiting.request.is_batch();
         holding.absorb(hold.amounts, slot, fills_gaps);
         // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
         self.urgent |= holding.contended;
         let spent = holding.tokens_spent();
-        let mut unacked = Unacked::default();
+        let mut unacked = AckState::default();
         unacked.touch();
         self.absorbed.push((waiting.seq, unacked));
         let is_held = hold.tenants || hold.replica.is_some();
         if is_held {
-            let frees = hold.replica.is_some() || waiting.request.tenants.iter().any(TenantLimits::frees_something);
+            let frees =
+                hold.replica.is_some() || waiting.request.tenants.iter().any(TenantLimits::releases_on_completion);
             self.held.insert(waiting.seq, frees);
         }
         Some(Ticket {
@@ -566,20 +569,20 @@ impl LeaseHolder {
             replica: hold.replica,
             fills_gaps,
             worst: waiting.request.spend,
-            left: self.caller_slices.learn_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
+            left: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,
-            send_by: self.send_by(now),
+            send_by: self.send_deadline(now),
         })
     }
 }
 
-impl Waiting {
+impl WaitingRequest {
     /// Returns the same request with a new sequence number that no leader has received yet.
-    fn renumbered(self, seq: u64) -> Self {
+    fn with_seq(self, seq: u64) -> Self {
         Self { seq, named_at: None, first_named_in: None, was_named: false, ..self }
     }
 
-    fn queued_request(&self, now: Boot) -> QueuedRequest {
+    fn queued_request(&self, now: BootTime) -> QueuedRequest {
         let waited_us = now.0.saturating_sub(self.since.0);
         QueuedRequest { seq: self.seq, request: self.request.clone(), waited_us }
     }

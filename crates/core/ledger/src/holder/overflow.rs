@@ -7,11 +7,11 @@
 
 use super::LeaseHolder;
 use crate::model::{ByRate, PoolId};
-use crate::time::{Boot, Stamp, slowed};
+use crate::time::{BootTime, Stamp, discount_drift};
 
 /// The time for which a share keeps donating its overflow after a check finds the common part short of capacity. Each
 /// check reads this node's own ledger, so network distance cannot affect it.
-const SHORT_FOR_US: u64 = 2_000_000;
+const DONATION_PERIOD_US: u64 = 2_000_000;
 
 /// The state for tracking a share's overflow.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,21 +21,21 @@ pub(super) struct Overflow {
     /// The slot of the last check.
     slot: u64,
     /// The time until which the common part is assumed to be short of capacity.
-    short_until: Boot,
+    short_until: BootTime,
 }
 
 impl LeaseHolder {
     /// Donates the overflow of the node's share since the last check to the common part of the pool.
     ///
     /// `is_short` is whether demand exceeds the common part's capacity, according to this node's copy of the ledger.
-    pub fn give_overflow(&mut self, now: Boot, id: PoolId, is_short: bool) {
+    pub fn donate_overflow(&mut self, now: BootTime, id: PoolId, is_short: bool) {
         let slot = self.stamp.slot();
-        let stamp = Stamp(slowed(now));
+        let stamp = Stamp(discount_drift(now));
         let rules = self.rules;
         let Some(share) = self.own_shares.pools.get_mut(&id).filter(|_| self.up) else { return };
         let overflow = &mut share.overflow;
         if is_short {
-            overflow.short_until = Boot(now.0.saturating_add(SHORT_FOR_US));
+            overflow.short_until = BootTime(now.0.saturating_add(DONATION_PERIOD_US));
         }
         let is_wanted = now < overflow.short_until;
         // Either the next unit started to accrue after the last check, or all earlier overflow was donated at that
@@ -48,7 +48,7 @@ impl LeaseHolder {
         for (kind, given) in overflow.given.iter_mut().enumerate() {
             let bucket = share.buckets[kind].as_mut().filter(|_| is_wanted);
             let next = bucket.and_then(|bucket| {
-                let (lost, until) = bucket.lost_by(stamp);
+                let (lost, until) = bucket.overflow_at(stamp);
                 let gained = given.map_or(0, |(before, _)| lost.saturating_sub(before));
                 if given.is_some() && gained == 0 {
                     return *given;

@@ -5,17 +5,17 @@ use crate::model::Dimension;
 
 impl LeaseHolder {
     /// Returns the limit of the pool that can never admit this request, and the largest request that the limit admits.
-    pub fn never_fits(&self, request: &Request) -> Option<(Dimension, u64)> {
-        let limit = self.pools.get(request.pool)?.terms.never_fits(request.spend)?;
-        (!self.own_shares.could_take(request)).then_some(limit)
+    pub fn exceeded_limit(&self, request: &Request) -> Option<(Dimension, u64)> {
+        let limit = self.pools.get(request.pool)?.terms.exceeded_limit(request.spend)?;
+        (!self.own_shares.can_ever_admit(request)).then_some(limit)
     }
 
     /// Removes and returns the waiting requests that their pool can no longer admit. Each would block its queue until it timed out.
     pub fn evict_oversized(&mut self) -> Vec<WaitId> {
-        let oversized = self.waiting.iter().filter(|(_, waiting)| self.never_fits(&waiting.request).is_some());
+        let oversized = self.waiting.iter().filter(|(_, waiting)| self.exceeded_limit(&waiting.request).is_some());
         let oversized: Vec<WaitId> = oversized.map(|(&id, _)| id).collect();
         for &id in &oversized {
-            self.leave(id);
+            self.cancel_wait(id);
         }
         oversized
     }

@@ -8,7 +8,7 @@ use crate::model::{ByRate, DegradedMode, Epoch, PoolId, PoolLimits, PoolTerms, S
 use crate::policy::Config;
 use crate::rules::Rules;
 use crate::state::Bucket;
-use crate::time::{Boot, SEND_WITHIN_US, Stamp, slowed};
+use crate::time::{BootTime, SEND_TIMEOUT_US, Stamp, discount_drift};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of headroom minimums that a share's bucket keeps.
@@ -38,17 +38,17 @@ pub(super) struct OwnShare {
     /// The permit limit that already applies while a reduction of the share is pending.
     permits_to_be: Option<u64>,
     /// The time until which requests from an earlier process might still be in flight.
-    permits_from: Boot,
+    permits_from: BootTime,
     in_use: u64,
 }
 
 impl OwnShares {
     /// Returns whether the node's share could ever admit the request.
-    pub(super) fn could_take(&self, request: &Request) -> bool {
+    pub(super) fn can_ever_admit(&self, request: &Request) -> bool {
         let limits = self.pools.get(&request.pool).and_then(|share| share.limits);
         request.tenants.is_empty()
             && request.replica.is_none()
-            && limits.is_some_and(|limits| PoolTerms::from(limits).never_fits(request.spend).is_none())
+            && limits.is_some_and(|limits| PoolTerms::from(limits).exceeded_limit(request.spend).is_none())
     }
 }
 
@@ -71,7 +71,7 @@ impl OwnShare {
         }
     }
 
-    fn permits_free(&self, now: Boot) -> u64 {
+    fn permits_free(&self, now: BootTime) -> u64 {
         let most = self.limits.and_then(|limits| limits.concurrent);
         let most = most.map(|most| most.min(self.permits_to_be.unwrap_or(u64::MAX)));
         match most {
@@ -82,9 +82,9 @@ impl OwnShare {
     }
 
     /// Takes a request's cost from the share if it is available, and returns the request's refund slot.
-    fn take(&mut self, now: Boot, cost: Amounts, rules: Rules) -> Option<u64> {
+    fn take(&mut self, now: BootTime, cost: Amounts, rules: Rules) -> Option<u64> {
         self.limits?;
-        let stamp = Stamp(slowed(now));
+        let stamp = Stamp(discount_drift(now));
         let mut covered = cost.permits == 0 || self.permits_free(now) >= cost.permits;
         for (bucket, units) in self.buckets.iter_mut().zip(cost.rates()) {
             let Some(bucket) = bucket else { continue };
@@ -105,7 +105,7 @@ impl OwnShare {
     }
 
     /// Returns the number of requests in flight and the used units of each rate limit.
-    pub(super) fn used(&self, now: Stamp) -> (u64, ByRate<u64>) {
+    pub(super) fn usage(&self, now: Stamp) -> (u64, ByRate<u64>) {
         let used = |bucket: &Option<Bucket>| {
             bucket.as_ref().map_or(0, |bucket| bucket.limit.burst.saturating_sub(bucket.level_at(now)))
         };
@@ -132,7 +132,7 @@ impl LeaseHolder {
     ///
     /// Degraded modes take effect when the node has had neither a lease nor a reply for `degraded_after_us`. `order` is
     /// the leader's configuration for ordering waiting requests.
-    pub fn begin(&mut self, now: Boot, degraded_after_us: u64, order: Config) {
+    pub fn start(&mut self, now: BootTime, degraded_after_us: u64, order: Config) {
         self.unanswered_since.get_or_insert(now);
         self.own_shares.after_us = Some(degraded_after_us);
         self.own_shares.order = Some(order);
@@ -147,12 +147,12 @@ impl LeaseHolder {
     ///
     /// A new share starts empty. Its permits can be used from `permits_from`, because requests from an earlier process
     /// might be in flight until then.
-    pub fn set_share(&mut self, now: Boot, pool: PoolId, limits: Option<PoolLimits>, permits_from: Boot) {
+    pub fn set_share(&mut self, now: BootTime, pool: PoolId, limits: Option<PoolLimits>, permits_from: BootTime) {
         let rules = self.rules;
         let share = self.own_shares.pools.entry(pool).or_default();
         share.permits_from = permits_from;
         if share.limits != limits || share.permits_to_be.is_some() {
-            share.set_limits(Stamp(slowed(now)), limits, rules);
+            share.set_limits(Stamp(discount_drift(now)), limits, rules);
         }
     }
 
@@ -161,7 +161,7 @@ impl LeaseHolder {
     ///
     /// While requests from an earlier process might be in flight, their number is unknown, so the share cannot give up
     /// any permits.
-    pub fn prepare_share(&mut self, now: Boot, pool: PoolId, next: Option<PoolLimits>) -> bool {
+    pub fn prepare_share(&mut self, now: BootTime, pool: PoolId, next: Option<PoolLimits>) -> bool {
         let share = self.own_shares.pools.entry(pool).or_default();
         let most = next.map_or(Some(0), |next| next.concurrent);
         share.permits_to_be = most;
@@ -170,7 +170,7 @@ impl LeaseHolder {
     }
 
     /// Sets the versions of the shares that are on this node's disk but not yet acknowledged in the ledger.
-    pub fn set_kept(&mut self, kept: Vec<(PoolId, u64)>) {
+    pub fn set_persisted_shares(&mut self, kept: Vec<(PoolId, u64)>) {
         self.own_shares.kept = kept;
     }
 
@@ -180,7 +180,7 @@ impl LeaseHolder {
     }
 
     /// Returns whether the node has had neither a lease nor a reply for long enough that degraded modes are in effect.
-    pub fn is_cut_off(&self, now: Boot) -> bool {
+    pub fn is_partitioned(&self, now: BootTime) -> bool {
         let since = self.unanswered_since.map(|since| since.max(self.lease_until));
         since.zip(self.own_shares.after_us).is_some_and(|(since, after_us)| now.0 > since.0.saturating_add(after_us))
     }
@@ -191,29 +191,29 @@ impl LeaseHolder {
     }
 
     /// Returns whether waiting is pointless, because the node is cut off and cannot admit the request itself.
-    pub fn is_hopeless(&self, now: Boot, request: &Request) -> bool {
-        self.is_cut_off(now)
+    pub fn is_unservable(&self, now: BootTime, request: &Request) -> bool {
+        self.is_partitioned(now)
             && match self.mode(request.pool) {
                 DegradedMode::FailClosed => true,
-                DegradedMode::FairShare => !self.own_shares.could_take(request),
+                DegradedMode::FairShare => !self.own_shares.can_ever_admit(request),
                 DegradedMode::FailOpen => false,
             }
     }
 
     /// Removes and returns the waiting requests that cannot be admitted while the node is cut off.
-    pub fn give_up(&mut self, now: Boot) -> Vec<WaitId> {
-        if !self.is_cut_off(now) {
+    pub fn evict_unservable(&mut self, now: BootTime) -> Vec<WaitId> {
+        if !self.is_partitioned(now) {
             return Vec::new();
         }
-        let hopeless = self.waiting.iter().filter(|(_, waiting)| self.is_hopeless(now, &waiting.request));
+        let hopeless = self.waiting.iter().filter(|(_, waiting)| self.is_unservable(now, &waiting.request));
         let hopeless: Vec<WaitId> = hopeless.map(|(&id, _)| id).collect();
-        hopeless.iter().for_each(|&id| self.leave(id));
+        hopeless.iter().for_each(|&id| self.cancel_wait(id));
         hopeless
     }
 
     /// Admits waiting requests from the node's own shares in priority order. If a pool has failed open, its requests
     /// are admitted without limits.
-    pub fn serve(&mut self, now: Boot) -> Vec<(WaitId, WaitOutcome)> {
+    pub fn serve(&mut self, now: BootTime) -> Vec<(WaitId, WaitOutcome)> {
         let mut served = Vec::new();
         if self.own_shares.pools.is_empty() {
             return served;
@@ -221,11 +221,11 @@ impl LeaseHolder {
         let contended = self.waiting.values().map(|waiting| waiting.request.pool);
         let pools: BTreeSet<PoolId> = contended.filter(|pool| self.own_shares.pools.contains_key(pool)).collect();
         for pool in pools {
-            for id in self.in_order(now, pool) {
+            for id in self.serving_order(now, pool) {
                 let Some(request) = self.waiting.get(&id).map(|waiting| waiting.request.clone()) else { continue };
                 let Some(ticket) = self.admit_from_share(now, &request) else { break };
                 self.leave_queue_served(now, pool, id);
-                self.leave(id);
+                self.cancel_wait(id);
                 served.push((id, WaitOutcome::Granted { ticket, position: None, aged: false }));
             }
         }
@@ -233,16 +233,17 @@ impl LeaseHolder {
     }
 
     /// Returns a pool's waiting requests that this node can serve itself, in the order in which to serve them.
-    fn in_order(&self, now: Boot, pool: PoolId) -> Vec<WaitId> {
+    fn serving_order(&self, now: BootTime, pool: PoolId) -> Vec<WaitId> {
         let open = self.mode(pool) == DegradedMode::FailOpen;
         let ids = self.pools.get(pool).into_iter().flat_map(|holding| holding.queue.ids());
         let here = ids.filter_map(|id| Some((id, self.waiting.get(&id)?)));
-        let here = here.filter(|(_, waiting)| open || self.own_shares.could_take(&waiting.request));
+        let here = here.filter(|(_, waiting)| open || self.own_shares.can_ever_admit(&waiting.request));
         let mut ordered: Vec<_> = here
             .map(|(id, waiting)| {
                 let own = waiting.request.priority.0;
                 let waited_us = now.0.saturating_sub(waiting.since.0);
-                let class = self.own_shares.order.as_ref().map_or(usize::from(own), |order| order.aged(own, waited_us));
+                let class =
+                    self.own_shares.order.as_ref().map_or(usize::from(own), |order| order.aged_class(own, waited_us));
                 (class, waiting.since, id)
             })
             .collect();
@@ -251,10 +252,10 @@ impl LeaseHolder {
     }
 
     /// Issues a ticket from the node's own share, or without limits if the pool has failed open.
-    pub(super) fn admit_from_share(&mut self, now: Boot, request: &Request) -> Option<Ticket> {
+    pub(super) fn admit_from_share(&mut self, now: BootTime, request: &Request) -> Option<Ticket> {
         // A session's budget is enforced in every mode.
         let has_session = request.tenants.iter().any(|limits| limits.scope.kind == ScopeKind::Session);
-        let is_open = !has_session && self.mode(request.pool) == DegradedMode::FailOpen && self.is_cut_off(now);
+        let is_open = !has_session && self.mode(request.pool) == DegradedMode::FailOpen && self.is_partitioned(now);
         let cost = self.pools.get(request.pool)?.cost(request.spend);
         let ticket = |amounts, slot, source| Ticket {
             pool: request.pool,
@@ -269,9 +270,9 @@ impl LeaseHolder {
             // failed open.
             left: RemainingQuota::default(),
             source,
-            send_by: Boot(now.0 + SEND_WITHIN_US),
+            send_by: BootTime(now.0 + SEND_TIMEOUT_US),
             replica: None,
-            fills_gaps: request.fills_gaps(),
+            fills_gaps: request.is_batch(),
         };
         if is_open {
             self.own_shares.without_limits += 1;

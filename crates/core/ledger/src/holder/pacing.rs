@@ -4,20 +4,20 @@
 //! leader, that would add up to two round trips to each decision, so an urgent message overtakes the ones in flight.
 
 use super::LeaseHolder;
-use crate::time::{Boot, RENEW_US};
+use crate::time::{BootTime, RENEW_US};
 
 /// The maximum time that a node waits for a reply before it sends everything again. A reply that arrives later is still used, so distance can only
 /// cause a redundant message.
-const REPLY_WITHIN_US: u64 = 2 * RENEW_US;
+const REPLY_TIMEOUT_US: u64 = 2 * RENEW_US;
 
 /// Urgent messages per round trip. Each repeats everything that is unacknowledged, so more messages would mostly add repeats.
 const MESSAGES_PER_ROUND_TRIP: u64 = 4;
 
 /// A message that has no reply yet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SentContact {
+pub(super) struct SentMessage {
     pub(super) number: u64,
-    pub(super) at: Boot,
+    pub(super) at: BootTime,
     /// Whether the leader can delay this message. If so, an urgent message does not wait for its reply.
     pub(super) deferrable: bool,
 }
@@ -30,7 +30,7 @@ pub(super) struct Pacing {
     /// The unacknowledged message that requested slices of pools. These requests are relative, so a repeat would be granted twice.
     pub(super) lease_requests_in: Option<u64>,
     /// The send time of the newest acknowledged message.
-    pub(super) acknowledged_until: Boot,
+    pub(super) acknowledged_until: BootTime,
 }
 
 impl LeaseHolder {
@@ -45,24 +45,24 @@ impl LeaseHolder {
     }
 
     /// Returns the earliest time for the next message.
-    pub(super) fn may_send_from(&self, now: Boot) -> Boot {
+    pub(super) fn earliest_send_time(&self, now: BootTime) -> BootTime {
         match self.in_flight {
             None => now,
-            Some(sent) if !self.urgent => Boot(sent.at.0 + REPLY_WITHIN_US),
+            Some(sent) if !self.urgent => BootTime(sent.at.0 + REPLY_TIMEOUT_US),
             Some(sent) if sent.deferrable => now,
-            Some(sent) => Boot(sent.at.0 + self.overtakes_after_us(sent).unwrap_or(REPLY_WITHIN_US)),
+            Some(sent) => BootTime(sent.at.0 + self.overtakes_after_us(sent).unwrap_or(REPLY_TIMEOUT_US)),
         }
     }
 
     /// Returns whether a message sent now only adds to the ones in flight, instead of replacing them.
-    pub(super) fn is_overtaking(&self, now: Boot) -> bool {
-        self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.at.0 + REPLY_WITHIN_US)
+    pub(super) fn is_overtaking(&self, now: BootTime) -> bool {
+        self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.at.0 + REPLY_TIMEOUT_US)
     }
 
     /// Returns the delay after which a message can overtake `sent`. Returns `None` if the leader is unresponsive, so
     /// that the last message times out and everything is sent again.
-    fn overtakes_after_us(&self, sent: SentContact) -> Option<u64> {
-        let is_responsive = self.unanswered_since.is_none_or(|since| sent.at.0 < since.0 + 2 * REPLY_WITHIN_US);
-        self.pacing.spacing_us.filter(|_| is_responsive).map(|spacing_us| spacing_us.min(REPLY_WITHIN_US))
+    fn overtakes_after_us(&self, sent: SentMessage) -> Option<u64> {
+        let is_responsive = self.unanswered_since.is_none_or(|since| sent.at.0 < since.0 + 2 * REPLY_TIMEOUT_US);
+        self.pacing.spacing_us.filter(|_| is_responsive).map(|spacing_us| spacing_us.min(REPLY_TIMEOUT_US))
     }
 }

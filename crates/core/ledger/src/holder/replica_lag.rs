@@ -5,16 +5,16 @@
 
 use super::{LeaseHolder, WaitId, WaitOutcome};
 use crate::entry::Reply;
-use crate::time::{Boot, RENEW_US};
+use crate::time::{BootTime, RENEW_US};
 
 /// The time for which the node's ledger can lag behind the replies, because the log uses a separate connection.
 ///
 /// Nothing fails after this time. A reply from a distant leader just waits for its log entry, which was sent at the
 /// same time.
-const BEHIND_US: u64 = 2 * RENEW_US;
+const LAG_TOLERANCE_US: u64 = 2 * RENEW_US;
 
 /// The maximum number of held replies. Dropping a reply is safe, because everything important is resent.
-const HELD_MAX: usize = 64;
+const HELD_REPLIES_MAX: usize = 64;
 
 /// The progress of the node's own ledger relative to the leader's replies.
 #[derive(Debug, Default)]
@@ -22,26 +22,26 @@ pub(super) struct ReplicaLag {
     /// The last applied log index. If it was never set, the ledger is considered up to date.
     applied: Option<u64>,
     /// A reply's log index that is not applied yet, and the time since which the node might have missed entries.
-    awaited: Option<(u64, Boot)>,
+    awaited: Option<(u64, BootTime)>,
     held: Vec<Reply>,
 }
 
 impl ReplicaLag {
-    fn is_behind(&mut self, now: Boot, reply_index: u64, missed_since: Boot) -> bool {
+    fn is_behind(&mut self, now: BootTime, reply_index: u64, missed_since: BootTime) -> bool {
         let Some(applied) = self.applied else { return false };
         if self.awaited.is_none_or(|(index, _)| index <= applied) {
             self.awaited = (reply_index > applied).then_some((reply_index, missed_since));
         }
-        self.awaited.is_some_and(|(_, since)| now.0 > since.0 + BEHIND_US)
+        self.awaited.is_some_and(|(_, since)| now.0 > since.0 + LAG_TOLERANCE_US)
     }
 }
 
 impl LeaseHolder {
     /// Processes a reply, and returns the leader's decisions on waiting requests. The reply is held while the node's
     /// ledger is lagging.
-    pub fn reply(&mut self, now: Boot, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
+    pub fn handle_reply(&mut self, now: BootTime, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
         if self.replica_lag.is_behind(now, reply.index, self.unanswered_since.unwrap_or(now)) {
-            if self.replica_lag.held.len() == HELD_MAX {
+            if self.replica_lag.held.len() == HELD_REPLIES_MAX {
                 self.replica_lag.held.remove(0);
             }
             self.replica_lag.held.push(reply.clone());
@@ -51,9 +51,9 @@ impl LeaseHolder {
     }
 
     /// Records the last applied log index, and processes the replies that were held for it.
-    pub fn set_applied(&mut self, now: Boot, index: u64) -> Vec<(WaitId, WaitOutcome)> {
+    pub fn set_applied(&mut self, now: BootTime, index: u64) -> Vec<(WaitId, WaitOutcome)> {
         self.replica_lag.applied = Some(index);
         let held = std::mem::take(&mut self.replica_lag.held);
-        held.iter().flat_map(|reply| self.reply(now, reply)).collect()
+        held.iter().flat_map(|reply| self.handle_reply(now, reply)).collect()
     }
 }

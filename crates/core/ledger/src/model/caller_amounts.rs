@@ -32,12 +32,12 @@ impl CallerAmounts {
     }
 
     /// Returns whether the amount consists only of quota tokens.
-    pub fn is_of_tokens(self) -> bool {
+    pub fn is_tokens_only(self) -> bool {
         self == Self::tokens(self.spend.tokens)
     }
 
     /// Returns whether the amount consists only of permits.
-    pub(crate) fn is_of_permits(self) -> bool {
+    pub(crate) fn is_permits_only(self) -> bool {
         self.permits > 0 && self.requests == 0
     }
 
@@ -59,27 +59,27 @@ impl CallerAmounts {
     }
 
     /// Scales the amount to `requests` requests of the same average size, without permits.
-    pub(crate) fn of_requests(self, requests: u64) -> Self {
-        Self { spend: self.spend.part(requests, self.requests), requests, permits: 0 }
+    pub(crate) fn scale_to_requests(self, requests: u64) -> Self {
+        Self { spend: self.spend.scale(requests, self.requests), requests, permits: 0 }
     }
 
     /// Divides the amount into `parts` equal parts and returns one part, without permits.
-    pub(crate) fn one_of(self, parts: u64) -> Self {
-        Self { spend: self.spend.part(1, parts), requests: self.requests / parts, permits: 0 }
+    pub(crate) fn divide(self, parts: u64) -> Self {
+        Self { spend: self.spend.scale(1, parts), requests: self.requests / parts, permits: 0 }
     }
 
     /// Scales the amount down so that the value selected by `unit` does not exceed `most`. Permits are unchanged.
-    pub(crate) fn within(self, unit: impl Fn(Self) -> u64, most: u64) -> Self {
+    pub(crate) fn scale_to_fit(self, unit: impl Fn(Self) -> u64, most: u64) -> Self {
         let units = unit(self);
         if units <= most {
             return self;
         }
-        Self { spend: self.spend.part(most, units), requests: part(self.requests, most, units), ..self }
+        Self { spend: self.spend.scale(most, units), requests: scale(self.requests, most, units), ..self }
     }
 }
 
 /// Scales `units` by the fraction `some / of`.
-pub(super) fn part(units: u64, some: u64, of: u64) -> u64 {
+pub(super) fn scale(units: u64, some: u64, of: u64) -> u64 {
     u64::try_from(u128::from(units) * u128::from(some) / u128::from(of.max(1))).unwrap_or(u64::MAX)
 }
 
@@ -109,9 +109,9 @@ mod tests {
     fn a_fraction_of_the_amounts_keeps_their_proportions() {
         let spend = Spend { tokens: 100, cost_nano_usd: 1_000, extra_tokens: 300, ..Spend::default() };
         let all = CallerAmounts { spend, requests: 8, permits: 3 };
-        assert_eq!(all.within(|amounts| amounts.spend.tokens_in_all(), 400), all);
+        assert_eq!(all.scale_to_fit(|amounts| amounts.spend.quota_tokens(), 400), all);
         let half = Spend { tokens: 50, cost_nano_usd: 500, extra_tokens: 150, ..Spend::default() };
-        let within = all.within(|amounts| amounts.spend.tokens_in_all(), 200);
+        let within = all.scale_to_fit(|amounts| amounts.spend.quota_tokens(), 200);
         assert_eq!(within, CallerAmounts { spend: half, requests: 4, permits: 3 });
     }
 

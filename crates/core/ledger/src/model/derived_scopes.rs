@@ -5,24 +5,24 @@
 
 use super::{Scope, ScopeKind};
 
-const OF_MODELS: &[u8; 6] = b"/model";
-const OF_PERSON: &[u8; 6] = b"/named";
+const MODELS_TAG: &[u8; 6] = b"/model";
+const END_USER_TAG: &[u8; 6] = b"/named";
 /// The number of leading bytes that a per-model scope copies from its owner's ID.
 const OWNER_BYTES: usize = 7;
 
 impl Scope {
     /// Returns the scope that counts this key's, user's or team's usage of the set of models identified by `digest`.
     #[must_use]
-    pub fn of_models(self, digest: [u8; 3]) -> Self {
+    pub fn for_models(self, digest: [u8; 3]) -> Self {
         let mut id = self.id;
         id[OWNER_BYTES..10].copy_from_slice(&digest);
-        id[10..].copy_from_slice(OF_MODELS);
+        id[10..].copy_from_slice(MODELS_TAG);
         Self { id, ..self }
     }
 
     /// Returns whether this scope counts its owner's usage of a set of models.
-    pub fn is_of_models(self) -> bool {
-        self.id.ends_with(OF_MODELS)
+    pub fn is_per_model(self) -> bool {
+        self.id.ends_with(MODELS_TAG)
     }
 
     /// Returns the lowest and highest possible IDs of this per-model scope's owner.
@@ -31,15 +31,15 @@ impl Scope {
     }
 
     /// Returns the scope of an end user who is identified in an API key's requests.
-    pub fn named_person(digest: [u8; 10]) -> Self {
+    pub fn end_user(digest: [u8; 10]) -> Self {
         let mut id = [0; 16];
         id[..10].copy_from_slice(&digest);
-        id[10..].copy_from_slice(OF_PERSON);
+        id[10..].copy_from_slice(END_USER_TAG);
         Self { kind: ScopeKind::User, id }
     }
 
     /// Returns whether this scope is an end user who is identified in an API key's requests.
-    pub fn is_named_person(self) -> bool {
-        self.id.ends_with(OF_PERSON)
+    pub fn is_end_user(self) -> bool {
+        self.id.ends_with(END_USER_TAG)
     }
 }

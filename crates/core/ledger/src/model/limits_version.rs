@@ -11,12 +11,12 @@ const STORE_BITS: u32 = 40;
 impl TenantLimits {
     /// Returns whether these limits supersede limits with the given version.
     pub fn is_newer_than(&self, version: u64) -> bool {
-        order(self.version) > order(version)
+        sort_key(self.version) > sort_key(version)
     }
 
     /// Returns whether these limits match `other`, which has the same version, except for a larger request burst.
     /// Builds from level 6 onward use a larger default burst.
-    pub(crate) fn bursts_more_than(&self, other: &Self) -> bool {
+    pub(crate) fn has_larger_burst(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|limits| limits.requests.map_or(0, |limit| limit.burst));
         own > others && Self { requests: other.requests, clock: other.clock, ..*self } == *other
     }
@@ -30,16 +30,16 @@ impl TenantLimits {
 
     /// Returns the version that the key store assigned.
     pub fn store_version(&self) -> u64 {
-        order(self.version).0
+        sort_key(self.version).0
     }
 
     /// Returns the same limits with the version for schedule change number `change`.
-    pub(crate) fn of_change(self, change: u64) -> Self {
+    pub(crate) fn with_schedule_version(self, change: u64) -> Self {
         Self { version: self.store_version() | change << STORE_BITS, ..self }
     }
 }
 
-fn order(version: u64) -> (u64, u64) {
+fn sort_key(version: u64) -> (u64, u64) {
     (version & ((1 << STORE_BITS) - 1), version >> STORE_BITS)
 }
 
@@ -53,7 +53,14 @@ mod tests {
         let scope = Scope { kind: ScopeKind::Key, id: [1; 16] };
         let quotas = Quotas::default();
         let of = |version| TenantLimits { quotas, ..TenantLimits::unlimited(scope, version) };
-        let by_age = [of(1), of(1).of_change(7), of(1).of_change(8), of(2), of(2).of_change(3), of(3)];
+        let by_age = [
+            of(1),
+            of(1).with_schedule_version(7),
+            of(1).with_schedule_version(8),
+            of(2),
+            of(2).with_schedule_version(3),
+            of(3),
+        ];
         for (at, limits) in by_age.iter().enumerate() {
             for (other_at, other) in by_age.iter().enumerate() {
                 assert_eq!(limits.is_newer_than(other.version), at > other_at, "{at} {other_at}");

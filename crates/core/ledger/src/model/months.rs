@@ -6,13 +6,13 @@
 
 /// The number of days from March 1 of the year 0 to 1970-01-01.
 const EPOCH: u64 = 719_468;
-const DAYS_OF_400_YEARS: u64 = 146_097;
+const DAYS_PER_400_YEARS: u64 = 146_097;
 
 /// Returns the month that contains `day`. Both are counted from the start of 1970.
-pub(super) fn month_of(day: u64) -> u64 {
+pub(super) fn month_from_day(day: u64) -> u64 {
     let day = day.saturating_add(EPOCH);
-    let age = day / DAYS_OF_400_YEARS;
-    let day = day % DAYS_OF_400_YEARS;
+    let age = day / DAYS_PER_400_YEARS;
+    let day = day % DAYS_PER_400_YEARS;
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     // March is the first month.
@@ -40,7 +40,7 @@ mod tests {
             let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
             for days in [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31] {
                 assert_eq!(first_day(month), day, "{year} {month}");
-                assert_eq!((month_of(day), month_of(day + days - 1)), (month, month), "{year} {month}");
+                assert_eq!((month_from_day(day), month_from_day(day + days - 1)), (month, month), "{year} {month}");
                 day += days;
                 month += 1;
             }

@@ -63,7 +63,7 @@ impl QuotaWindow {
     }
 
     /// Returns the budget quota type for this window, which is measured in nano-USD.
-    pub const fn money(self) -> QuotaKind {
+    pub const fn budget(self) -> QuotaKind {
         QuotaKind::new(QuotaUnit::Money, self)
     }
 
@@ -114,19 +114,19 @@ impl QuotaKind {
     }
 
     /// Returns whether the quota is a budget.
-    pub fn is_money(self) -> bool {
+    pub fn is_budget(self) -> bool {
         self.unit() == QuotaUnit::Money
     }
 
     /// Returns the amount that one request counts toward the quota.
-    pub fn of(self, spend: Spend) -> u64 {
-        self.of_all(CallerAmounts::request(spend))
+    pub fn units(self, spend: Spend) -> u64 {
+        self.total_units(CallerAmounts::request(spend))
     }
 
     /// Returns the amount that a group of requests counts toward the quota.
-    pub(crate) fn of_all(self, amounts: CallerAmounts) -> u64 {
+    pub(crate) fn total_units(self, amounts: CallerAmounts) -> u64 {
         match self.unit() {
-            QuotaUnit::Tokens => amounts.spend.tokens_in_all(),
+            QuotaUnit::Tokens => amounts.spend.quota_tokens(),
             QuotaUnit::Money => amounts.spend.cost_nano_usd,
             QuotaUnit::Requests => amounts.requests,
         }
@@ -183,6 +183,6 @@ mod tests {
             assert_eq!(read.0, kind);
         }
         assert!(bincode::serde::decode_from_slice::<QuotaKind, _>(&[15], bincode::config::standard()).is_err());
-        assert_eq!(serde_json::to_string(&QuotaWindow::Month.money()).unwrap(), r#""MonthCost""#);
+        assert_eq!(serde_json::to_string(&QuotaWindow::Month.budget()).unwrap(), r#""MonthCost""#);
     }
 }

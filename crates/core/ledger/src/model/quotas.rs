@@ -7,11 +7,11 @@ use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
-const ALL: usize = QuotaKind::ALL.len();
+const KIND_COUNT: usize = QuotaKind::ALL.len();
 
 /// The number of quota types in release 1. Human-readable output shows only these unless a later type is set.
-const FIRST: usize = 4;
-const SHOWN: [usize; 3] = [FIRST, 6, ALL];
+const RELEASE_1_KINDS: usize = 4;
+const SHOWN_KIND_COUNTS: [usize; 3] = [RELEASE_1_KINDS, 6, KIND_COUNT];
 
 /// The limit of one quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl QuotaLimit {
 /// compared for every request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quotas {
-    most: [u64; ALL],
+    most: [u64; KIND_COUNT],
     /// A bit set of the quotas that are configured.
     there: u16,
     /// A bit set of the quotas that only warn.
@@ -75,9 +75,9 @@ impl Serialize for Quotas {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let kinds = if serializer.is_human_readable() {
             let last = (u16::BITS - self.there.leading_zeros()) as usize;
-            SHOWN.into_iter().find(|&kinds| kinds >= last).unwrap_or(ALL)
+            SHOWN_KIND_COUNTS.into_iter().find(|&kinds| kinds >= last).unwrap_or(KIND_COUNT)
         } else {
-            kinds()
+            kind_count()
         };
         let mut tuple = serializer.serialize_tuple(kinds)?;
         QuotaKind::ALL.into_iter().take(kinds).try_for_each(|kind| tuple.serialize_element(&self.get(kind)))?;
@@ -87,18 +87,18 @@ impl Serialize for Quotas {
 
 impl<'de> Deserialize<'de> for Quotas {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(kinds(), Kinds(kinds()))
+        deserializer.deserialize_tuple(kind_count(), QuotasVisitor(kind_count()))
     }
 }
 
 /// Returns the number of quota types in the format version that is being read or written.
-fn kinds() -> usize {
-    if form::is_since(2) { ALL } else { FIRST }
+fn kind_count() -> usize {
+    if form::is_at_least(2) { KIND_COUNT } else { RELEASE_1_KINDS }
 }
 
-struct Kinds(usize);
+struct QuotasVisitor(usize);
 
-impl<'de> Visitor<'de> for Kinds {
+impl<'de> Visitor<'de> for QuotasVisitor {
     type Value = Quotas;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -122,13 +122,13 @@ mod tests {
 
     #[test]
     fn newer_quota_kinds_are_stored_only_in_formats_that_support_them() {
-        let first = Quotas::default().with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(7)));
-        let all = first.with(QuotaWindow::Total.money(), Some(QuotaLimit::hard(9)));
+        let first = Quotas::default().with(QuotaWindow::Month.budget(), Some(QuotaLimit::hard(7)));
+        let all = first.with(QuotaWindow::Total.budget(), Some(QuotaLimit::hard(9)));
         let write = |form, quotas: Quotas| {
-            form::within(form, || bincode::serde::encode_to_vec(quotas, bincode::config::standard()).unwrap())
+            form::with_format(form, || bincode::serde::encode_to_vec(quotas, bincode::config::standard()).unwrap())
         };
         let read = |form, bytes: &[u8]| -> Quotas {
-            form::within(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap().0)
+            form::with_format(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap().0)
         };
         assert_eq!(write(1, all), [0, 0, 0, 1, 7, 0]);
         assert_eq!(read(1, &write(1, all)), first);
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!((read(2, &write(2, all)), read(2, &write(2, newest))), (all, newest));
         assert_eq!(
             newest.iter().map(|(kind, _)| kind).collect::<Vec<_>>(),
-            [QuotaWindow::Month.money(), QuotaWindow::Total.money(), QuotaWindow::Total.requests()]
+            [QuotaWindow::Month.budget(), QuotaWindow::Total.budget(), QuotaWindow::Total.requests()]
         );
         let shown = |quotas: Quotas| serde_json::to_string(&quotas).unwrap();
         assert_eq!(shown(first), r#"[null,null,null,{"most":7,"soft":false}]"#);

@@ -57,14 +57,14 @@ impl PoolTerms {
     }
 
     /// Returns the level that each bucket must reach before the request can be admitted.
-    pub(crate) fn waits_for(&self, spend: Spend) -> ByRate<u64> {
+    pub(crate) fn required_levels(&self, spend: Spend) -> ByRate<u64> {
         let units = spend.rates(1);
         let limits = self.limits.rates();
         std::array::from_fn(|kind| limits[kind].map_or(units[kind], |limit| units[kind].min(limit.burst)))
     }
 
     /// Returns a limit that the request can never fit in, together with the maximum that the limit admits.
-    pub(crate) fn never_fits(&self, spend: Spend) -> Option<(Dimension, u64)> {
+    pub(crate) fn exceeded_limit(&self, spend: Spend) -> Option<(Dimension, u64)> {
         let limits = self.limits.rates();
         let costs = self.cost(spend).rates();
         let too_many = |kind: usize| {
@@ -85,7 +85,7 @@ mod tests {
     fn a_request_may_use_at_most_the_refill_of_a_minute_or_a_longer_window() {
         let never = |limit: BucketLimit, tokens| {
             let limits = PoolLimits { tokens: Some(limit), ..PoolLimits::default() };
-            PoolTerms { large_requests_go: true, ..limits.into() }.never_fits(Spend::tokens(tokens))
+            PoolTerms { large_requests_go: true, ..limits.into() }.exceeded_limit(Spend::tokens(tokens))
         };
         for (rate, burst, most) in [
             (Rate::per_min(30_000), 2_000, 30_000),
@@ -101,7 +101,7 @@ mod tests {
             tokens: Some(BucketLimit { rate: Rate::per_min(30_000), burst: 2_000 }),
             ..PoolLimits::default()
         };
-        assert_eq!(PoolTerms::from(small).never_fits(Spend::tokens(2_001)), Some((Dimension::Tokens, 2_000)));
+        assert_eq!(PoolTerms::from(small).exceeded_limit(Spend::tokens(2_001)), Some((Dimension::Tokens, 2_000)));
     }
 
     #[test]

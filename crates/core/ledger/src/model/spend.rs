@@ -34,30 +34,30 @@ impl Spend {
     }
 
     /// Returns the number of tokens that count toward quotas.
-    pub fn tokens_in_all(self) -> u64 {
+    pub fn quota_tokens(self) -> u64 {
         self.tokens.saturating_add(self.extra_tokens)
     }
 
     pub(crate) fn saturating_add(self, other: Self) -> Self {
-        self.with(other, u64::saturating_add)
+        self.zip_with(other, u64::saturating_add)
     }
 
     pub(crate) fn saturating_sub(self, other: Self) -> Self {
-        self.with(other, u64::saturating_sub)
+        self.zip_with(other, u64::saturating_sub)
     }
 
     /// Caps the amount at `most`. Rate limit tokens, quota tokens and cost are each capped separately.
-    pub(crate) fn at_most(self, most: Self) -> Self {
+    pub(crate) fn cap_at(self, most: Self) -> Self {
         let tokens = self.tokens.min(most.tokens);
-        let in_all = self.tokens_in_all().min(most.tokens_in_all());
+        let in_all = self.quota_tokens().min(most.quota_tokens());
         let cost_nano_usd = self.cost_nano_usd.min(most.cost_nano_usd);
         let output_tokens = self.output_tokens.min(most.output_tokens);
         Self { tokens, cost_nano_usd, extra_tokens: in_all - tokens, output_tokens }
     }
 
     /// Scales every field by the fraction `some / of`.
-    pub(super) fn part(self, some: u64, of: u64) -> Self {
-        let part = |units| super::caller_amounts::part(units, some, of);
+    pub(super) fn scale(self, some: u64, of: u64) -> Self {
+        let part = |units| super::caller_amounts::scale(units, some, of);
         Self {
             tokens: part(self.tokens),
             cost_nano_usd: part(self.cost_nano_usd),
@@ -66,7 +66,7 @@ impl Spend {
         }
     }
 
-    fn with(self, other: Self, work: fn(u64, u64) -> u64) -> Self {
+    fn zip_with(self, other: Self, work: fn(u64, u64) -> u64) -> Self {
         Self {
             tokens: work(self.tokens, other.tokens),
             cost_nano_usd: work(self.cost_nano_usd, other.cost_nano_usd),
@@ -87,10 +87,10 @@ impl Serialize for Spend {
         fields.serialize_field("tokens", &self.tokens)?;
         fields.serialize_field("cost_nano_usd", &self.cost_nano_usd)?;
         if has_extra {
-            fields.serialize_field("extra_tokens", &SinceForm::<2>(self.extra_tokens))?;
+            fields.serialize_field("extra_tokens", &SinceFormat::<2>(self.extra_tokens))?;
         }
         if has_output {
-            fields.serialize_field("output_tokens", &SinceForm::<2>(self.output_tokens))?;
+            fields.serialize_field("output_tokens", &SinceFormat::<2>(self.output_tokens))?;
         }
         fields.end()
     }
@@ -98,7 +98,7 @@ impl Serialize for Spend {
 
 /// A number that is serialized only in format version `SINCE` and later.
 #[derive(Serialize)]
-pub(crate) struct SinceForm<const SINCE: u8>(#[serde(serialize_with = "form::write::<SINCE, _, _>")] pub(crate) u64);
+pub(crate) struct SinceFormat<const SINCE: u8>(#[serde(serialize_with = "form::write::<SINCE, _, _>")] pub(crate) u64);
 
 #[cfg(test)]
 mod tests {
@@ -107,10 +107,11 @@ mod tests {
     #[test]
     fn extra_tokens_are_stored_only_in_formats_that_support_them() {
         let spend = Spend { tokens: 100, cost_nano_usd: 7, extra_tokens: 900, ..Spend::default() };
-        let write =
-            |form| form::within(form, || bincode::serde::encode_to_vec(spend, bincode::config::standard()).unwrap());
+        let write = |form| {
+            form::with_format(form, || bincode::serde::encode_to_vec(spend, bincode::config::standard()).unwrap())
+        };
         let read = |form, bytes: &[u8]| -> Spend {
-            form::within(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap().0)
+            form::with_format(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap().0)
         };
         assert_eq!(write(1), [100, 7]);
         assert_eq!(read(1, &write(1)), Spend { extra_tokens: 0, ..spend });

@@ -121,7 +121,7 @@ pub enum TimeRuleChange {
 
 impl TimedKind {
     /// Returns the tenant's value of this type, or `None` if the type is not a tenant limit.
-    pub fn of_tenant(self, limits: &TenantLimits) -> Option<TimedValue> {
+    pub fn tenant_value(self, limits: &TenantLimits) -> Option<TimedValue> {
         match self {
             Self::Requests => Some(TimedValue::Requests(limits.requests)),
             Self::Tokens => Some(TimedValue::Tokens(limits.tokens)),
@@ -134,7 +134,7 @@ impl TimedKind {
     }
 
     /// Returns the pool's value of this type, or `None` if the ledger does not store this type for pools.
-    pub fn of_pool(self, limits: &PoolLimits) -> Option<TimedValue> {
+    pub fn pool_value(self, limits: &PoolLimits) -> Option<TimedValue> {
         match self {
             Self::Requests => Some(TimedValue::Requests(limits.requests)),
             Self::Tokens => Some(TimedValue::Tokens(limits.tokens)),

@@ -9,8 +9,8 @@ use super::{QuotaKind, QuotaWindow, TenantLimits};
 use crate::state::form;
 use serde::{Deserialize, Serialize};
 
-const QUARTERS_OF_HOUR: u64 = 4;
-const QUARTERS_OF_DAY: u64 = 96;
+const QUARTERS_PER_HOUR: u64 = 4;
+const QUARTERS_PER_DAY: u64 = 96;
 /// The number of days from the preceding Monday to 1970-01-01, which was a Thursday.
 const FIRST_WEEKDAY: u64 = 3;
 
@@ -38,9 +38,9 @@ pub struct LocalClock {
 
 impl Windows {
     /// Returns the number of the window that a quota of this type counts toward.
-    pub fn of(&self, kind: QuotaKind) -> u64 {
+    pub fn get(&self, kind: QuotaKind) -> u64 {
         match kind.window() {
-            QuotaWindow::Hour => self.quarter / QUARTERS_OF_HOUR,
+            QuotaWindow::Hour => self.quarter / QUARTERS_PER_HOUR,
             QuotaWindow::Day => self.day,
             QuotaWindow::Week => (self.day + FIRST_WEEKDAY) / 7,
             QuotaWindow::Month => self.month,
@@ -50,12 +50,12 @@ impl Windows {
 
     /// Returns these windows, advanced if necessary so that the window for `kind` is not before `window`.
     #[must_use]
-    pub(crate) fn not_before(mut self, kind: QuotaKind, window: u64) -> Self {
-        if self.of(kind) >= window {
+    pub(crate) fn advance_to(mut self, kind: QuotaKind, window: u64) -> Self {
+        if self.get(kind) >= window {
             return self;
         }
         match kind.window() {
-            QuotaWindow::Hour => self.quarter = window * QUARTERS_OF_HOUR,
+            QuotaWindow::Hour => self.quarter = window * QUARTERS_PER_HOUR,
             QuotaWindow::Day => self.day = window,
             QuotaWindow::Week => self.day = first_day(QuotaWindow::Week, window),
             QuotaWindow::Month => self.month = window,
@@ -66,19 +66,19 @@ impl Windows {
 
     /// Returns the windows for the same moment in a time zone that is `ahead` quarter hours ahead of UTC.
     #[must_use]
-    pub fn at(self, ahead: i16) -> Self {
+    pub fn with_offset(self, ahead: i16) -> Self {
         let quarter = self.quarter.saturating_add_signed(i64::from(ahead));
-        let day = quarter / QUARTERS_OF_DAY;
-        Self { day, month: months::month_of(day), quarter }
+        let day = quarter / QUARTERS_PER_DAY;
+        Self { day, month: months::month_from_day(day), quarter }
     }
 }
 
 impl LocalClock {
     /// Returns the UTC quarter hour at which the window after `window` starts.
-    pub fn next(self, kind: QuotaKind, window: u64) -> u64 {
+    pub fn next_window_start(self, kind: QuotaKind, window: u64) -> u64 {
         let local = match kind.window() {
-            QuotaWindow::Hour => (window + 1) * QUARTERS_OF_HOUR,
-            longer => first_day(longer, window + 1) * QUARTERS_OF_DAY,
+            QuotaWindow::Hour => (window + 1) * QUARTERS_PER_HOUR,
+            longer => first_day(longer, window + 1) * QUARTERS_PER_DAY,
         };
         local.saturating_add_signed(-i64::from(self.ahead))
     }
@@ -89,7 +89,7 @@ impl TenantLimits {
     pub fn windows(&self, group: Windows) -> Windows {
         let goes_by_hours = || self.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
         match self.clock {
-            Some(clock) => group.at(clock.ahead),
+            Some(clock) => group.with_offset(clock.ahead),
             None if goes_by_hours() => group,
             None => Windows { quarter: 0, ..group },
         }
@@ -114,19 +114,19 @@ mod tests {
 
     #[test]
     fn a_clock_ahead_of_utc_shows_the_next_day_first() {
-        let berlin = EVENING.at(4);
-        assert_eq!((berlin.day, berlin.month, berlin.of(QuotaWindow::Hour.money())), (20_757, 681, 20_757 * 24 + 23));
-        let kathmandu = EVENING.at(23);
+        let berlin = EVENING.with_offset(4);
+        assert_eq!((berlin.day, berlin.month, berlin.get(QuotaWindow::Hour.budget())), (20_757, 681, 20_757 * 24 + 23));
+        let kathmandu = EVENING.with_offset(23);
         assert_eq!(
-            (kathmandu.day, kathmandu.month, kathmandu.of(QuotaWindow::Hour.money())),
+            (kathmandu.day, kathmandu.month, kathmandu.get(QuotaWindow::Hour.budget())),
             (20_758, 682, 20_758 * 24 + 4)
         );
-        assert_eq!(EVENING.at(-32).day, 20_757);
+        assert_eq!(EVENING.with_offset(-32).day, 20_757);
     }
 
     #[test]
     fn weeks_start_on_monday() {
-        let week = |day| Windows { day, ..EVENING }.of(QuotaWindow::Week.tokens());
+        let week = |day| Windows { day, ..EVENING }.get(QuotaWindow::Week.tokens());
         // 2026-11-02 is a Monday.
         assert_eq!((week(20_758), week(20_759), week(20_765), week(20_766)), (2_965, 2_966, 2_966, 2_967));
         assert_eq!(first_day(QuotaWindow::Week, 2_966), 20_759);
@@ -135,9 +135,9 @@ mod tests {
     #[test]
     fn the_next_window_starts_at_midnight_in_its_zone() {
         let berlin = LocalClock { ahead: 4, since: 0 };
-        let next = |kind, window| berlin.next(kind, window);
+        let next = |kind, window| berlin.next_window_start(kind, window);
         assert_eq!(next(QuotaWindow::Day.tokens(), 20_757), EVENING.quarter + 1);
-        assert_eq!(next(QuotaWindow::Month.money(), 681), EVENING.quarter + 1);
+        assert_eq!(next(QuotaWindow::Month.budget(), 681), EVENING.quarter + 1);
         assert_eq!(next(QuotaWindow::Hour.requests(), 20_757 * 24 + 23), EVENING.quarter + 1);
         assert_eq!(next(QuotaWindow::Week.requests(), 2_965), 20_759 * 96 - 4);
     }
@@ -145,10 +145,10 @@ mod tests {
     #[test]
     fn windows_never_move_backward() {
         for kind in QuotaKind::ALL {
-            let now = EVENING.of(kind);
-            let later = EVENING.not_before(kind, EVENING.of(kind) + 1);
-            assert_eq!(later.of(kind), if kind.is_total() { 1 } else { now + 1 }, "{kind:?}");
-            assert_eq!(EVENING.not_before(kind, now), EVENING);
+            let now = EVENING.get(kind);
+            let later = EVENING.advance_to(kind, EVENING.get(kind) + 1);
+            assert_eq!(later.get(kind), if kind.is_total() { 1 } else { now + 1 }, "{kind:?}");
+            assert_eq!(EVENING.advance_to(kind, now), EVENING);
         }
     }
 }

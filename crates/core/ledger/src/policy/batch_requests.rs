@@ -1,10 +1,10 @@
-//! Scheduling of batch requests ([`Priority::GAPS`]), which use only spare capacity.
+//! Scheduling of batch requests ([`Priority::BATCH`]), which use only spare capacity.
 //!
 //! A batch request is admitted only if no other request is waiting. It must leave half of each burst available, so that
 //! the next request finds capacity. A half-full bucket refills as fast as an empty bucket, so the full rate is still
 //! used. Nodes keep their slices of the remaining half, so other requests do not need the leader.
 //!
-//! [`Priority::GAPS`]: crate::model::Priority::GAPS
+//! [`Priority::BATCH`]: crate::model::Priority::GAPS
 
 use crate::entry::Request;
 use crate::model::{ByRate, PoolTerms, Spend, TenantLimits};
@@ -14,20 +14,20 @@ use crate::time::Stamp;
 
 /// Returns the tenants whose limits a request counts toward while it is queued. A batch request counts toward none, so
 /// it never causes the rejection of a request that would be served first.
-pub(super) fn demanded(request: &Request) -> &[TenantLimits] {
-    if request.fills_gaps() { &[] } else { &request.tenants }
+pub(super) fn demand_tenants(request: &Request) -> &[TenantLimits] {
+    if request.is_batch() { &[] } else { &request.tenants }
 }
 
 /// Returns the units of each rate limit that nodes hold in their slices.
-pub(super) fn in_slices(pool: &Pool) -> ByRate<u64> {
-    std::array::from_fn(|kind| pool.leases.values().map(|lease| lease.rates()[kind].out()).sum())
+pub(super) fn leased_units(pool: &Pool) -> ByRate<u64> {
+    std::array::from_fn(|kind| pool.leases.values().map(|lease| lease.rates()[kind].outstanding()).sum())
 }
 
 /// Returns the level that each bucket must reach before a batch request can be admitted.
 ///
 /// Slices count toward the half that must remain, but a quarter of the burst always stays in the bucket for nodes
 /// without a slice. A request that needs more than half of the burst waits for a full bucket.
-pub(super) fn levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate<u64>) -> ByRate<u64> {
+pub(super) fn required_levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate<u64>) -> ByRate<u64> {
     let units = terms.cost(spend).rates();
     let limits = terms.limits.rates();
     std::array::from_fn(|kind| {
@@ -40,26 +40,27 @@ pub(super) fn levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate<u64>) ->
 
 /// Returns whether nodes can keep their slices while this request waits. This holds for a batch request that has a free
 /// permit and fits in each bucket alongside the slices.
-pub(super) fn leaves_slices(pool: &Pool, request: &Request) -> bool {
+pub(super) fn can_keep_slices(pool: &Pool, request: &Request) -> bool {
     let cost = pool.cost(request.spend);
     let mut rates = pool.buckets().into_iter().zip(cost.rates());
-    request.fills_gaps()
+    request.is_batch()
         && request.replica.is_none()
         && cost.permits <= pool.permits_free()
         && rates.all(|(bucket, units)| bucket.is_none_or(|bucket| units <= bucket.limit.burst / 4))
 }
 
 /// Returns the time at which a pool will have refilled enough for a request of any priority, if nothing else changes.
-pub(super) fn filled_for(pool: &Pool, request: &Request, rules: Rules) -> Option<Stamp> {
-    let filled = pool.filled_for(request.spend, rules)?;
-    if !request.fills_gaps() {
+pub(super) fn refill_time(pool: &Pool, request: &Request, rules: Rules) -> Option<Stamp> {
+    let filled = pool.refill_time(request.spend, rules)?;
+    if !request.is_batch() {
         return Some(filled);
     }
-    let mut wanted = pool.buckets().into_iter().zip(levels(&pool.terms(rules), request.spend, in_slices(pool)));
+    let mut wanted =
+        pool.buckets().into_iter().zip(required_levels(&pool.terms(rules), request.spend, leased_units(pool)));
     wanted.try_fold(filled, |latest, (bucket, level)| match bucket {
         // The bucket cannot reach this level until nodes return their slices.
         Some(bucket) if level > 0 && level > bucket.limit.burst.saturating_sub(bucket.outstanding) => None,
-        Some(bucket) if level > 0 => Some(latest.max(bucket.reaches(level)?)),
+        Some(bucket) if level > 0 => Some(latest.max(bucket.refill_time(level)?)),
         _ => Some(latest),
     })
 }

@@ -1,7 +1,7 @@
 //! Grants of pool slices for local admission, and the forecast of the capacity that a round can allocate.
 
 use super::{Plan, Policy, batch_requests};
-use crate::entry::{Amounts, Contact, LeaseId, LeaseRequest, Op, Request};
+use crate::entry::{Amounts, LeaseId, LeaseRequest, NodeMessage, Op, Request};
 use crate::model::{ByRate, NodeId, PoolId, PoolTerms, Spend};
 use crate::rules::Rules;
 use crate::state::{Balance, Bucket, Pool, State};
@@ -26,14 +26,14 @@ struct PoolForecast {
     terms: PoolTerms,
     usable: bool,
     /// The provider's backoff state.
-    rest: Rest,
+    rest: BackoffState,
     /// Each node's rate and permit balances after the messages processed so far.
     known: BTreeMap<NodeId, (ByRate<Balance>, Balance)>,
 }
 
 /// The backoff state of a pool's provider.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Rest {
+enum BackoffState {
     /// There is no backoff, so any request can be sent.
     None,
     /// The backoff has ended, and a single request can be sent before all others.
@@ -43,7 +43,7 @@ enum Rest {
 }
 
 impl PoolForecast {
-    fn of(pool: &Pool, stamp: Stamp, rules: Rules) -> Self {
+    fn new(pool: &Pool, stamp: Stamp, rules: Rules) -> Self {
         let level = |bucket: &Bucket| {
             if bucket.outstanding > bucket.limit.burst { 0 } else { bucket.level_at(stamp) }
         };
@@ -54,20 +54,20 @@ impl PoolForecast {
             level: Amounts::new(buckets.map(|bucket| bucket.map_or(u64::MAX, level)), pool.permits_free()),
             outstanding: Amounts::new(outstanding, pool.permits_out()),
             burst: Amounts::new(bursts, pool.common.concurrent.unwrap_or(0)),
-            in_slices: batch_requests::in_slices(pool),
+            in_slices: batch_requests::leased_units(pool),
             terms: pool.terms(rules),
             usable: pool.frozen.is_none(),
-            rest: match (pool.rests_until(stamp, rules), pool.is_resting()) {
-                (Some(_), _) => Rest::All,
-                (None, true) if pool.has_first_to_go() => Rest::First,
-                _ => Rest::None,
+            rest: match (pool.backoff_until(stamp, rules), pool.is_backing_off()) {
+                (Some(_), _) => BackoffState::All,
+                (None, true) if pool.is_awaiting_probe() => BackoffState::First,
+                _ => BackoffState::None,
             },
             known: BTreeMap::new(),
         }
     }
 
-    /// Returns whether the pool can admit a single request with this cost. See [`Bucket::lets_through`].
-    fn lets_through(&self, cost: Amounts, rules: Rules) -> bool {
+    /// Returns whether the pool can admit a single request with this cost. See [`Bucket::can_admit`].
+    fn can_admit(&self, cost: Amounts, rules: Rules) -> bool {
         let level = self.level.rates();
         let out = self.outstanding.rates();
         let burst = self.burst.rates();
@@ -79,8 +79,8 @@ impl PoolForecast {
     }
 
     fn take(&mut self, amounts: Amounts) {
-        self.level = self.level.with(amounts, u64::saturating_sub);
-        self.outstanding = self.outstanding.with(amounts, u64::saturating_add);
+        self.level = self.level.zip_with(amounts, u64::saturating_sub);
+        self.outstanding = self.outstanding.zip_with(amounts, u64::saturating_add);
     }
 }
 
@@ -92,19 +92,17 @@ impl<'a> Forecast<'a> {
     fn pool(&mut self, id: PoolId) -> Option<&mut PoolForecast> {
         match self.pools.entry(id) {
             Entry::Occupied(known) => Some(known.into_mut()),
-            Entry::Vacant(place) => Some(place.insert(PoolForecast::of(
-                self.state.pools.get(&id)?,
-                self.stamp,
-                self.state.rules_in_force(),
-            ))),
+            Entry::Vacant(place) => {
+                Some(place.insert(PoolForecast::new(self.state.pools.get(&id)?, self.stamp, self.state.active_rules())))
+            }
         }
     }
 
     /// Adds the capacity that a node's report will return to the forecast.
-    pub(super) fn add_returned(&mut self, contact: &Contact) {
+    pub(super) fn add_returned(&mut self, contact: &NodeMessage) {
         let state = self.state;
         // An expired lease cannot return anything (rule d).
-        if state.who(contact.who.node) != Some(contact.who) {
+        if state.lease_id(contact.who.node) != Some(contact.who) {
             return;
         }
         for report in &contact.report.pools {
@@ -125,35 +123,35 @@ impl<'a> Forecast<'a> {
             }
             let (_, permits, _) = permits.raise(0, report.permits_returned.saturating_sub(permits.spent));
             let returned = Amounts::new(returned, permits);
-            pool.level = pool.level.with(returned, u64::saturating_add);
-            pool.outstanding = pool.outstanding.with(returned, u64::saturating_sub);
-            pool.outstanding = pool.outstanding.with(Amounts::new(spent, 0), u64::saturating_sub);
+            pool.level = pool.level.zip_with(returned, u64::saturating_add);
+            pool.outstanding = pool.outstanding.zip_with(returned, u64::saturating_sub);
+            pool.outstanding = pool.outstanding.zip_with(Amounts::new(spent, 0), u64::saturating_sub);
         }
     }
 
     /// Returns whether a request is a batch request that would leave too little capacity for other requests.
-    pub(super) fn holds_back(&mut self, request: &Request) -> bool {
-        request.fills_gaps() && !self.leaves_room(request.pool, request.spend)
+    pub(super) fn should_defer(&mut self, request: &Request) -> bool {
+        request.is_batch() && !self.leaves_headroom(request.pool, request.spend)
     }
 
     /// Returns whether a batch request would leave enough of each burst for other requests.
-    fn leaves_room(&mut self, id: PoolId, spend: Spend) -> bool {
+    fn leaves_headroom(&mut self, id: PoolId, spend: Spend) -> bool {
         self.pool(id).is_some_and(|pool| {
-            let wanted = batch_requests::levels(&pool.terms, spend, pool.in_slices);
+            let wanted = batch_requests::required_levels(&pool.terms, spend, pool.in_slices);
             pool.level.rates().into_iter().zip(wanted).all(|(level, wanted)| level >= wanted)
         })
     }
 
     /// Subtracts a request from the forecast if it fits, and returns whether it did.
     pub(super) fn take(&mut self, id: PoolId, spend: Spend) -> bool {
-        let rules = self.state.rules_in_force();
+        let rules = self.state.active_rules();
         let Some(pool) = self.pool(id) else { return false };
         let cost = pool.terms.cost(spend);
-        let fits = pool.usable && pool.rest != Rest::All && pool.lets_through(cost, rules);
+        let fits = pool.usable && pool.rest != BackoffState::All && pool.can_admit(cost, rules);
         if fits {
             pool.take(cost);
-            if pool.rest == Rest::First {
-                pool.rest = Rest::All;
+            if pool.rest == BackoffState::First {
+                pool.rest = BackoffState::All;
             }
         }
         fits
@@ -163,15 +161,15 @@ impl<'a> Forecast<'a> {
     ///
     /// All slices together stay within half of the burst size and three quarters of the permits. The rest remains
     /// available for requests that no slice covers.
-    fn slice(&mut self, id: PoolId, requested: Amounts) -> Amounts {
-        let is_resting = self.state.pools.get(&id).is_some_and(Pool::is_resting);
+    fn take_slice(&mut self, id: PoolId, requested: Amounts) -> Amounts {
+        let is_resting = self.state.pools.get(&id).is_some_and(Pool::is_backing_off);
         let Some(pool) = self.pool(id).filter(|pool| pool.usable && !is_resting) else { return Amounts::default() };
-        let room = pool.burst.with(pool.outstanding, |burst, out| (burst / 2).saturating_sub(out));
+        let room = pool.burst.zip_with(pool.outstanding, |burst, out| (burst / 2).saturating_sub(out));
         let permits = requested
             .permits
             .min(pool.level.permits / 2)
             .min((pool.burst.permits - pool.burst.permits / 4).saturating_sub(pool.outstanding.permits));
-        let amounts = Amounts { permits, ..requested.with(pool.level, u64::min).with(room, u64::min) };
+        let amounts = Amounts { permits, ..requested.zip_with(pool.level, u64::min).zip_with(room, u64::min) };
         pool.take(amounts);
         amounts
     }
@@ -179,10 +177,10 @@ impl<'a> Forecast<'a> {
 
 impl Policy {
     /// Returns whether a queued request needs the capacity that nodes would hold in their slices of the pool.
-    pub(super) fn is_waited_for(&self, state: &State, id: PoolId) -> bool {
+    pub(super) fn has_waiters(&self, state: &State, id: PoolId) -> bool {
         let head = self.queues.get(id).and_then(|queue| queue.head(&self.config));
         head.is_some_and(|head| {
-            state.pools.get(&id).is_none_or(|pool| !batch_requests::leaves_slices(pool, &head.request))
+            state.pools.get(&id).is_none_or(|pool| !batch_requests::can_keep_slices(pool, &head.request))
         })
     }
 
@@ -194,10 +192,10 @@ impl Policy {
         lease_requests: Vec<(LeaseId, LeaseRequest)>,
     ) {
         for (who, request) in lease_requests {
-            if self.is_waited_for(forecast.state, request.pool) {
+            if self.has_waiters(forecast.state, request.pool) {
                 continue;
             }
-            let amounts = forecast.slice(request.pool, request.amounts);
+            let amounts = forecast.take_slice(request.pool, request.amounts);
             if amounts != Amounts::default() {
                 plan.ops.push(Op::Grant { who, pool: request.pool, amounts });
             }

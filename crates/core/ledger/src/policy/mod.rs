@@ -20,10 +20,10 @@ mod windows;
 #[cfg(test)]
 mod tests;
 
-use crate::entry::{CallerSliceRequest, Contact, LeaderDecision, LeaseId, Op, QueuedRequest, ReplicaId, Request};
+use crate::entry::{CallerSliceRequest, LeaderDecision, LeaseId, NodeMessage, Op, QueuedRequest, ReplicaId, Request};
 use crate::model::{CallerAmounts, NodeId, PoolId, Priority, Scope, Windows};
 use crate::state::{RequestKey, State};
-use crate::time::{Boot, LEASE_US, LedgerClock, RENEW_US, Stamp};
+use crate::time::{BootTime, LEASE_US, LedgerClock, RENEW_US, Stamp};
 use permit_checks::PermitChecks;
 use placement::Placer;
 use queue::Waiter;
@@ -35,13 +35,13 @@ use std::collections::{BTreeMap, BTreeSet};
 const RESERVES_MAX: usize = 200;
 
 /// The leader's longest sleep while requests are queued, so that they age in time. Local to the leader.
-const AGE_EVERY_US: u64 = 50_000;
+const AGING_INTERVAL_US: u64 = 50_000;
 
 /// The time without a message after which a node gets no more grants.
 ///
 /// A node with waiting requests sends a message at least every two [`RENEW_US`], with or without a reply. Network
 /// distance delays these messages equally, and does not widen the gaps between them.
-const QUIET_US: u64 = 5 * RENEW_US / 2;
+const NODE_TIMEOUT_US: u64 = 5 * RENEW_US / 2;
 
 /// The interval at which empty rows are dropped from the ledger.
 const CHECKPOINT_US: u64 = 60_000_000;
@@ -69,8 +69,8 @@ pub struct Config {
 }
 
 impl Config {
-    pub(crate) fn aged(&self, priority: u8, waited_us: u64) -> usize {
-        if priority == Priority::GAPS.0 {
+    pub(crate) fn aged_class(&self, priority: u8, waited_us: u64) -> usize {
+        if priority == Priority::BATCH.0 {
             return usize::from(self.levels.max(1));
         }
         let own = usize::from(priority).min(usize::from(self.levels.max(1)) - 1);
@@ -81,7 +81,7 @@ impl Config {
         own.saturating_sub(steps).max(1)
     }
 
-    fn share(&self, class: usize) -> u64 {
+    fn class_weight(&self, class: usize) -> u64 {
         (usize::from(self.levels) - class.min(usize::from(self.levels) - 1)) as u64
     }
 }
@@ -95,18 +95,18 @@ pub struct Policy {
     queues: Queues,
     peers: BTreeMap<NodeId, Peer>,
     /// The messages for the next round, with their arrival times. Renewals are held here to be batched.
-    gathered: Vec<(Boot, Contact)>,
+    gathered: Vec<(BootTime, NodeMessage)>,
     queued_demand: BTreeMap<Scope, CallerAmounts>,
     recalls: Recalls,
     permit_checks: PermitChecks,
-    checkpoint: Boot,
+    checkpoint: BootTime,
     inversion_us_max: u64,
 }
 
 #[derive(Debug)]
 struct Peer {
     who: LeaseId,
-    last_contact: Boot,
+    last_contact: BootTime,
     /// The number of the node's newest message. Anything that a late, older message requests was either repeated in
     /// this message or already decided.
     number: u64,
@@ -120,11 +120,11 @@ struct Peer {
     ///
     /// A resent request is rejected again even if capacity is now available, because a grant would reserve units for a
     /// request that is no longer waiting.
-    refused: BTreeMap<u64, (Boot, LeaderDecision)>,
+    refused: BTreeMap<u64, (BootTime, LeaderDecision)>,
 }
 
 impl Peer {
-    fn new(who: LeaseId, last_contact: Boot) -> Self {
+    fn new(who: LeaseId, last_contact: BootTime) -> Self {
         let windows = Windows::default();
         Self {
             who,
@@ -138,7 +138,7 @@ impl Peer {
     }
 
     /// Drops the rejections that no message in flight can still refer to. The first entries are the oldest.
-    fn forget_refused(&mut self, now: Boot) {
+    fn prune_rejections(&mut self, now: BootTime) {
         while self.refused.first_key_value().is_some_and(|(_, (refused, _))| now.0 > refused.0 + LEASE_US) {
             self.refused.pop_first();
         }
@@ -150,7 +150,7 @@ impl Peer {
 pub struct Plan {
     /// The operations to propose. More operations can be appended, and their outcomes then come last.
     pub ops: Vec<Op>,
-    contacts: Vec<ReceivedContact>,
+    contacts: Vec<ReceivedMessage>,
     reserves: Vec<(usize, LeaseId, Waiter)>,
     /// The requests that entered or re-entered a queue in this round.
     new_requests: Vec<(PoolId, NodeId, u64)>,
@@ -165,15 +165,15 @@ pub struct Plan {
     ended: BTreeSet<RequestKey>,
     /// Requests whose permit check of a scope completed in this round.
     checked: BTreeSet<(NodeId, u64, Scope)>,
-    planned: Boot,
+    planned: BootTime,
 }
 
 #[derive(Debug)]
-struct ReceivedContact {
+struct ReceivedMessage {
     op: usize,
     who: LeaseId,
     number: u64,
-    sent: Boot,
+    sent: BootTime,
 }
 
 impl Policy {
@@ -188,27 +188,27 @@ impl Policy {
             queued_demand: BTreeMap::new(),
             recalls: Recalls::default(),
             permit_checks: PermitChecks::default(),
-            checkpoint: Boot(0),
+            checkpoint: BootTime(0),
             inversion_us_max: 0,
         }
     }
 
     /// Resets the policy for a new term as leader. The queues are empty until the nodes resend their waiting requests.
-    pub fn begin_term(&mut self, term: u64, now: Boot) {
+    pub fn start_term(&mut self, term: u64, now: BootTime) {
         let inversion_us_max = self.inversion_us_max;
-        let recalls = Recalls::of_term(term);
+        let recalls = Recalls::for_term(term);
         *self = Self { term, checkpoint: now, inversion_us_max, recalls, ..Self::new(self.config.clone()) };
     }
 
     /// Plans one round from the pending messages. The plan contains the operations for one log entry, in the order in
     /// which they are applied.
-    pub fn plan(&mut self, now: Boot, stamp: Stamp, state: &State, contacts: Vec<Contact>) -> Plan {
+    pub fn plan(&mut self, now: BootTime, stamp: Stamp, state: &State, contacts: Vec<NodeMessage>) -> Plan {
         let mut plan = Plan { planned: now, ..Plan::default() };
         let mut forecast = grants::Forecast::new(state, stamp);
 
         // Process the messages first, so that the capacity they return can be granted again in the same entry.
         let mut lease_requests = Vec::new();
-        for contact in self.gather(now, contacts) {
+        for contact in self.batch_messages(now, contacts) {
             lease_requests.extend(contact.lease_requests.iter().map(|request| (contact.who, *request)));
             forecast.add_returned(&contact);
             self.receive(now, state, contact, &mut plan);
@@ -216,9 +216,9 @@ impl Policy {
 
         // Then handle what depends on time: new quota windows, expired leases, and recalls that completed or timed out.
         self.roll(stamp, state, &mut plan);
-        self.drop_silent(now, stamp, state, &mut plan);
-        self.follow_recalls(stamp, &mut plan);
-        self.follow_permit_checks(now, &mut plan);
+        self.drop_unresponsive(now, stamp, state, &mut plan);
+        self.finish_recalls(stamp, &mut plan);
+        self.finish_permit_checks(now, &mut plan);
 
         // Queued requests take precedence over slices, because a slice only saves messages.
         self.serve_queues(now, state, &mut forecast, &mut plan);
@@ -234,7 +234,7 @@ impl Policy {
     }
 
     /// Proposes reservations for the requests at the head of each queue, while the forecast covers them.
-    fn serve_queues(&mut self, now: Boot, state: &State, forecast: &mut grants::Forecast<'_>, plan: &mut Plan) {
+    fn serve_queues(&mut self, now: BootTime, state: &State, forecast: &mut grants::Forecast<'_>, plan: &mut Plan) {
         // Caller slices are also reservations, so keep up to half of the entry for them.
         let reserves_max = RESERVES_MAX - plan.slices.len().min(RESERVES_MAX / 2);
         let Queues { by_pool, places, .. } = &mut self.queues;
@@ -250,7 +250,7 @@ impl Policy {
             // If the head does not fit, capacity accumulates for it. All requests behind it wait, however small they
             // are.
             while let Some(head) = queue.head(&self.config).filter(|head| head.request.replica.is_none()) {
-                let is_held_back = forecast.holds_back(&head.request);
+                let is_held_back = forecast.should_defer(&head.request);
                 if plan.reserves.len() >= reserves_max || is_held_back || !forecast.take(pool, head.request.spend) {
                     break;
                 }
@@ -265,15 +265,15 @@ impl Policy {
     ///
     /// A round is due when refill covers the head of a queue, when a lost permit is released, or when renewals have
     /// waited long enough.
-    pub fn wake(&self, now: Boot, clock: &LedgerClock, state: &State) -> Option<Boot> {
-        let mut due: Option<Boot> = None;
-        let mut at = |when: Boot| due = Some(due.map_or(when, |due| due.min(when)));
+    pub fn next_wakeup(&self, now: BootTime, clock: &LedgerClock, state: &State) -> Option<BootTime> {
+        let mut due: Option<BootTime> = None;
+        let mut at = |when: BootTime| due = Some(due.map_or(when, |due| due.min(when)));
         for (id, queue) in self.queues.iter() {
             // Waiting requests age, so the head of the queue can change soon.
-            at(Boot(now.0 + AGE_EVERY_US));
+            at(BootTime(now.0 + AGING_INTERVAL_US));
             let (Some(head), Some(pool)) = (queue.head(&self.config), state.pools.get(&id)) else { continue };
-            if let Some(filled) = batch_requests::filled_for(pool, &head.request, state.rules_in_force()) {
-                let opens = pool.rests_until(state.stamp(), state.rules).unwrap_or_default();
+            if let Some(filled) = batch_requests::refill_time(pool, &head.request, state.active_rules()) {
+                let opens = pool.backoff_until(state.stamp(), state.rules).unwrap_or_default();
                 let when = clock.boot_at(filled.max(opens));
                 // Capacity on a replica is freed by a message, and not by the passage of time.
                 if when > now || head.request.replica.is_none() {
@@ -283,24 +283,24 @@ impl Policy {
         }
         // A node whose slice was recalled might never respond, and parked requests must not wait for it forever.
         if self.recalls.has_parked() {
-            at(Boot(now.0 + AGE_EVERY_US));
+            at(BootTime(now.0 + AGING_INTERVAL_US));
         }
-        if let Some(due) = self.permit_checks.due(now) {
+        if let Some(due) = self.permit_checks.next_deadline(now) {
             at(due);
         }
         if let Some((since, _)) = self.gathered.first() {
-            at(Boot(since.0 + RENEW_US));
+            at(BootTime(since.0 + RENEW_US));
         }
         if let Some(expiry) = state.next_expiry() {
-            at(clock.boot_at(expiry).max(Boot(now.0 + 1_000)));
+            at(clock.boot_at(expiry).max(BootTime(now.0 + 1_000)));
         }
         due
     }
 
     /// Returns the number of queued requests for each pool and priority class.
-    pub fn depth(&self) -> impl Iterator<Item = (PoolId, Vec<u64>)> + '_ {
+    pub fn queue_depths(&self) -> impl Iterator<Item = (PoolId, Vec<u64>)> + '_ {
         self.queues.iter().map(|(pool, queue)| {
-            let [_, requests, ..] = queue.waiting();
+            let [_, requests, ..] = queue.queued_units();
             (pool, requests)
         })
     }
@@ -319,7 +319,7 @@ impl Policy {
     ///
     /// Renewals are held until every node has sent a message, but for at most one renewal interval, so that they share
     /// a log entry. An urgent message flushes the held renewals.
-    fn gather(&mut self, now: Boot, contacts: Vec<Contact>) -> Vec<Contact> {
+    fn batch_messages(&mut self, now: BootTime, contacts: Vec<NodeMessage>) -> Vec<NodeMessage> {
         for contact in contacts {
             // A node's newer message contains everything in its older renewal.
             self.gathered.retain(|(_, old)| !old.deferrable || old.who != contact.who || old.number >= contact.number);
@@ -334,7 +334,7 @@ impl Policy {
     }
 
     /// Processes a node's message by adding its report to the log entry and its waiting requests to the queues.
-    fn receive(&mut self, now: Boot, state: &State, contact: Contact, plan: &mut Plan) {
+    fn receive(&mut self, now: BootTime, state: &State, contact: NodeMessage, plan: &mut Plan) {
         let who = contact.who;
         let peer = self.peers.entry(who.node).or_insert_with(|| Peer::new(who, now));
         // The requests of an earlier process are no longer waiting.
@@ -347,7 +347,7 @@ impl Policy {
             peer.who = peer.who.max(who);
             peer.last_contact = now;
             peer.windows = contact.windows;
-            peer.forget_refused(now);
+            peer.prune_rejections(now);
             is_newest = peer.who == who && contact.number > peer.number;
             if is_newest {
                 peer.number = contact.number;
@@ -358,8 +358,8 @@ impl Policy {
             self.requeue(Waiter { known_since: now, ..waiter });
         }
         for end in &contact.report.ends {
-            self.leave(who.node, end.seq);
-            plan.ended.extend(state.replica_of(who, end.seq).map(|_| (who.node, who.incarnation, end.seq)));
+            self.remove_waiter(who.node, end.seq);
+            plan.ended.extend(state.assigned_replica(who, end.seq).map(|_| (who.node, who.incarnation, end.seq)));
         }
         for pool in &contact.report.pools {
             plan.touched.insert((who.node, pool.pool));
@@ -375,12 +375,12 @@ impl Policy {
             }
             plan.slices.extend(contact.slices.into_iter().map(|slice| (who, slice)));
         }
-        plan.contacts.push(ReceivedContact { op: plan.ops.len(), who, number: contact.number, sent: contact.sent });
+        plan.contacts.push(ReceivedMessage { op: plan.ops.len(), who, number: contact.number, sent: contact.sent });
         plan.ops.push(Op::Contact { who, report: contact.report });
     }
 
     /// Adds a request from a node to its pool's queue, unless it is already queued or decided.
-    fn enqueue(&mut self, now: Boot, state: &State, node: NodeId, queued: QueuedRequest, plan: &mut Plan) {
+    fn enqueue(&mut self, now: BootTime, state: &State, node: NodeId, queued: QueuedRequest, plan: &mut Plan) {
         let QueuedRequest { seq, request, waited_us } = queued;
         let ended = state.node(node).is_some_and(|row| row.has_ended(seq));
         let known = self.recalls.is_parked(node, seq)
@@ -399,13 +399,13 @@ impl Policy {
             plan.repeated_refusals.push((node, seq, refused.clone()));
             return;
         }
-        for limits in batch_requests::demanded(&request) {
+        for limits in batch_requests::demand_tenants(&request) {
             let queued_demand = self.queued_demand.entry(limits.scope).or_default();
             *queued_demand = queued_demand.saturating_add(CallerAmounts::request(request.spend));
         }
         plan.touched.insert((node, request.pool));
-        let since = Boot(now.0.saturating_sub(waited_us));
-        let class = self.config.aged(request.priority.0, waited_us);
+        let since = BootTime(now.0.saturating_sub(waited_us));
+        let class = self.config.aged_class(request.priority.0, waited_us);
         let waiter = Waiter { node, seq, request, since, known_since: now, class, position: None, passed_since: None };
         if let Some(scope) = self.limit_in_check(state, &waiter.request) {
             self.permit_checks.park(scope, waiter);
@@ -419,8 +419,9 @@ impl Policy {
         self.queues.push(self.config.levels, waiter);
     }
 
-    fn leave(&mut self, node: NodeId, seq: u64) {
-        let left = [self.queues.remove(node, seq), self.recalls.leave(node, seq), self.permit_checks.leave(node, seq)];
+    fn remove_waiter(&mut self, node: NodeId, seq: u64) {
+        let left =
+            [self.queues.remove(node, seq), self.recalls.remove(node, seq), self.permit_checks.remove(node, seq)];
         for waiter in left.into_iter().flatten() {
             self.release_demand(&waiter.request);
         }
@@ -434,7 +435,7 @@ impl Policy {
     }
 
     fn release_demand(&mut self, request: &Request) {
-        for limits in batch_requests::demanded(request) {
+        for limits in batch_requests::demand_tenants(request) {
             let Some(queued_demand) = self.queued_demand.get_mut(&limits.scope) else { continue };
             *queued_demand = queued_demand.saturating_sub(CallerAmounts::request(request.spend));
             if *queued_demand == CallerAmounts::default() {
@@ -444,7 +445,7 @@ impl Policy {
     }
 
     /// Expires the leases that were not renewed, and drops the requests of unresponsive nodes.
-    fn drop_silent(&mut self, now: Boot, stamp: Stamp, state: &State, plan: &mut Plan) {
+    fn drop_unresponsive(&mut self, now: BootTime, stamp: Stamp, state: &State, plan: &mut Plan) {
         let silent: Vec<NodeId> = self
             .peers
             .iter()
@@ -456,10 +457,10 @@ impl Policy {
             self.drop_node(node);
         }
         // A grant to a dead node would waste capacity, and would tie up a permit for the maximum request duration.
-        let quiet = self.peers.iter().filter(|(_, peer)| now.0 > peer.last_contact.0 + QUIET_US);
+        let quiet = self.peers.iter().filter(|(_, peer)| now.0 > peer.last_contact.0 + NODE_TIMEOUT_US);
         quiet.for_each(|(&node, _)| self.queues.set_aside(node));
         plan.ops.extend(state.due_expiries(stamp).map(|who| Op::Expire { who }));
-        if state.lost_is_due(stamp) {
+        if state.has_lost_permits_due(stamp) {
             plan.ops.push(Op::FreeLost);
         }
     }

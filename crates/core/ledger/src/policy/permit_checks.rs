@@ -13,11 +13,11 @@ use super::{Plan, Policy};
 use crate::entry::Request;
 use crate::model::{CallerAmounts, Dimension, NodeId, Scope, TenantLimits};
 use crate::state::State;
-use crate::time::Boot;
+use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum time that a check waits for an unresponsive node. It takes at most 2.5 round trips, so this covers 400 ms.
-const CHECK_WITHIN_US: u64 = 1_000_000;
+const CHECK_TIMEOUT_US: u64 = 1_000_000;
 
 /// Requests that are parked until other nodes have reported.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ struct Check {
     requests: Vec<(NodeId, u64)>,
     /// The recall number that nodes have to echo.
     number: u64,
-    started: Boot,
+    started: BootTime,
     /// The nodes that have not echoed it yet.
     pending: BTreeSet<NodeId>,
 }
@@ -46,7 +46,7 @@ impl PermitChecks {
     /// Parks a request that reached the concurrency limit of `scope`.
     pub(super) fn park(&mut self, scope: Scope, waiter: Waiter) {
         let key = (waiter.node, waiter.seq);
-        self.leave(key.0, key.1);
+        self.remove(key.0, key.1);
         *self.counts.entry(scope).or_default() += 1;
         self.unchecked.push(key);
         self.parked.insert(key, (scope, waiter));
@@ -56,7 +56,7 @@ impl PermitChecks {
         self.parked.contains_key(&(node, seq))
     }
 
-    pub(super) fn leave(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
+    pub(super) fn remove(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
         let (scope, waiter) = self.parked.remove(&(node, seq))?;
         match self.counts.get_mut(&scope) {
             Some(count) if *count > 1 => *count -= 1,
@@ -67,7 +67,7 @@ impl PermitChecks {
 
     pub(super) fn drop_node(&mut self, node: NodeId) -> Vec<Waiter> {
         let seqs: Vec<u64> = self.parked.range((node, 0)..=(node, u64::MAX)).map(|(&(_, seq), _)| seq).collect();
-        seqs.into_iter().filter_map(|seq| self.leave(node, seq)).collect()
+        seqs.into_iter().filter_map(|seq| self.remove(node, seq)).collect()
     }
 
     /// Returns the recall number that each node has yet to echo.
@@ -77,8 +77,9 @@ impl PermitChecks {
     }
 
     /// Returns when the next check completes without any message.
-    pub(super) fn due(&self, now: Boot) -> Option<Boot> {
-        let due = |check: &Check| if check.pending.is_empty() { now } else { Boot(check.started.0 + CHECK_WITHIN_US) };
+    pub(super) fn next_deadline(&self, now: BootTime) -> Option<BootTime> {
+        let due =
+            |check: &Check| if check.pending.is_empty() { now } else { BootTime(check.started.0 + CHECK_TIMEOUT_US) };
         self.checks.iter().map(due).min()
     }
 }
@@ -96,7 +97,7 @@ impl Policy {
     fn has_permits_for_all(&self, state: &State, limits: &TenantLimits) -> bool {
         let permits = self.queued_demand.get(&limits.scope).map_or(0, |queued| queued.permits);
         let wanted = CallerAmounts { permits, ..CallerAmounts::default() };
-        let refusal = state.tenant_refuses(limits, wanted, CallerAmounts::default(), state.stamp());
+        let refusal = state.rejecting_limit(limits, wanted, CallerAmounts::default(), state.stamp());
         !matches!(refusal, Some((Dimension::Concurrent, _)))
     }
 
@@ -104,7 +105,7 @@ impl Policy {
     /// rejections. Returns the rejections that need no check.
     pub(super) fn start_permit_checks(
         &mut self,
-        now: Boot,
+        now: BootTime,
         state: &State,
         rejected: Vec<(Scope, Waiter)>,
     ) -> Vec<(Scope, Waiter)> {
@@ -146,9 +147,9 @@ impl Policy {
     }
 
     /// Returns the requests of completed checks to their queues. A concurrency limit's decision on them in this round is final.
-    pub(super) fn follow_permit_checks(&mut self, now: Boot, plan: &mut Plan) {
+    pub(super) fn finish_permit_checks(&mut self, now: BootTime, plan: &mut Plan) {
         for check in &mut self.permit_checks.checks {
-            let is_late = now.0 >= check.started.0 + CHECK_WITHIN_US;
+            let is_late = now.0 >= check.started.0 + CHECK_TIMEOUT_US;
             let has_echoed = |node: &NodeId| self.peers.get(node).is_some_and(|peer| peer.recalled >= check.number);
             check.pending.retain(|node| !is_late && !has_echoed(node));
         }
@@ -156,7 +157,7 @@ impl Policy {
             self.permit_checks.checks.extract_if(.., |check| check.pending.is_empty()).collect();
         for check in completed {
             for (node, seq) in check.requests {
-                let Some(waiter) = self.permit_checks.leave(node, seq) else { continue };
+                let Some(waiter) = self.permit_checks.remove(node, seq) else { continue };
                 plan.new_requests.push((waiter.request.pool, node, seq));
                 plan.checked.insert((node, seq, check.scope));
                 self.requeue(waiter);

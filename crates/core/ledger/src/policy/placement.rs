@@ -8,8 +8,8 @@ use super::grants::Forecast;
 use super::queue::{Queue, Waiter};
 use crate::entry::{ReplicaId, ReplicaNeed};
 use crate::model::{PoolId, Scope};
-use crate::state::{ReplicaRow, ReplicaSet, RequestKey, Room, State};
-use crate::time::Boot;
+use crate::state::{ReplicaCapacity, ReplicaRow, ReplicaSet, RequestKey, State};
+use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cost of each running request when replicas are compared, expressed in prompt tokens to process.
@@ -17,7 +17,7 @@ const RUNNING_TOKENS: u64 = 64;
 
 /// The maximum number of requests per round that let others pass while they wait for the replica that has their prompt
 /// cached.
-const PASSED_MAX: usize = 128;
+const SKIPPED_MAX: usize = 128;
 
 /// A forecast of one model's replicas after the current round. The forecast is only advisory, because the ledger checks
 /// every placement again.
@@ -30,7 +30,7 @@ pub(super) struct Placer<'a> {
 /// A ready replica that requests can be placed on.
 struct Candidate<'a> {
     row: &'a ReplicaRow,
-    room: Room,
+    room: ReplicaCapacity,
     lead: u64,
 }
 
@@ -56,19 +56,19 @@ impl<'a> Placer<'a> {
     /// replica set.
     pub(super) fn new(state: &'a State, pool: PoolId, ended: &BTreeSet<RequestKey>) -> Option<Self> {
         let set = state.replicas.sets.get(&pool)?;
-        let candidate = |row: &'a ReplicaRow| Candidate { row, room: row.room(&set.terms), lead: row.lead };
+        let candidate = |row: &'a ReplicaRow| Candidate { row, room: row.capacity(&set.terms), lead: row.lead };
         let mut replicas: BTreeMap<_, _> = set.ready().map(|(id, row)| (id, candidate(row))).collect();
         for key in ended {
             let of_pool = state.replicas.placed.get(key).filter(|(of, _)| *of == pool);
             let Some(replica) = of_pool.and_then(|(_, id)| replicas.get_mut(id)) else { continue };
             replica.row.placements.get(key).into_iter().for_each(|one| replica.room.remove(one.held_tokens));
         }
-        let guaranteed = set.guaranteed(state.windows().quarter).into_iter();
+        let guaranteed = set.guaranteed_percents(state.windows().quarter).into_iter();
         let teams = guaranteed.map(|(team, percent)| (team, TeamUse { percent, ..TeamUse::default() })).collect();
         let mut placer = Self { set, replicas, teams };
         if !placer.teams.is_empty() {
             let running = set.ready().flat_map(|(_, row)| &row.placements).filter(|(key, _)| !ended.contains(key));
-            running.for_each(|(_, one)| placer.count(one.team, one.held_tokens));
+            running.for_each(|(_, one)| placer.add_team_usage(one.team, one.held_tokens));
         }
         Some(placer)
     }
@@ -77,26 +77,26 @@ impl<'a> Placer<'a> {
     pub(super) fn serve(
         mut self,
         queue: &mut Queue,
-        (now, config): (Boot, &Config),
+        (now, config): (BootTime, &Config),
         forecast: &mut Forecast<'_>,
         most: usize,
     ) -> Vec<(Waiter, ReplicaId)> {
         let mut served = Vec::new();
         let mut passed = Vec::new();
         while served.len() < most {
-            let owed = self.owed(queue);
+            let owed = self.next_guaranteed(queue);
             let Some(next) = owed.or_else(|| queue.head(config)) else { break };
             let Some(need) = next.request.replica.clone() else { break };
             let node = next.node;
             let seq = next.seq;
             let is_owed = owed.is_some();
-            match self.choose(next, &need, now, is_owed || passed.len() >= PASSED_MAX) {
+            match self.choose(next, &need, now, is_owed || passed.len() >= SKIPPED_MAX) {
                 Choice::Full => break,
-                Choice::Go(_) if forecast.holds_back(&next.request) => break,
+                Choice::Go(_) if forecast.should_defer(&next.request) => break,
                 Choice::Go(_) if !forecast.take(next.request.pool, next.request.spend) => break,
                 Choice::Go(id) => {
                     self.take(id, &need);
-                    self.count(need.team, need.tokens());
+                    self.add_team_usage(need.team, need.tokens());
                     let waiter = if is_owed { queue.remove(node, seq) } else { queue.pop(config) };
                     served.extend(waiter.map(|waiter| (waiter, id)));
                 }
@@ -115,7 +115,7 @@ impl<'a> Placer<'a> {
 
     /// Returns the next request of the team that is furthest below its guarantee, if any such team has a queued
     /// request.
-    fn owed<'q>(&self, queue: &'q Queue) -> Option<&'q Waiter> {
+    fn next_guaranteed<'q>(&self, queue: &'q Queue) -> Option<&'q Waiter> {
         if self.teams.is_empty() {
             return None;
         }
@@ -130,17 +130,17 @@ impl<'a> Placer<'a> {
         below.min_by_key(|(used, _)| *used).map(|(_, waiter)| waiter)
     }
 
-    fn choose(&self, waiter: &Waiter, need: &ReplicaNeed, now: Boot, goes_first: bool) -> Choice {
+    fn choose(&self, waiter: &Waiter, need: &ReplicaNeed, now: BootTime, goes_first: bool) -> Choice {
         let has_others = self.replicas.keys().any(|id| !need.avoided.contains(id));
         let allowed = self.replicas.iter().filter(|(id, _)| !has_others || !need.avoided.contains(id));
         let mut free = None;
         let mut full = None;
         for (&id, replica) in allowed {
-            let to_read = need.prompt_tokens - replica.row.cached(need);
+            let to_read = need.prompt_tokens - replica.row.cached_tokens(need);
             // Balance the replicas with conversations that are new to them, because those are the cheapest to move.
             let lead = if need.continues && to_read * 2 < need.prompt_tokens { 0 } else { replica.lead / 2 };
             let cost = (to_read.saturating_add(replica.room.running * RUNNING_TOKENS + lead), id, to_read);
-            let best = if replica.room.takes(need.tokens()) { &mut free } else { &mut full };
+            let best = if replica.room.can_admit(need.tokens()) { &mut free } else { &mut full };
             *best = Some(best.map_or(cost, |known: (u64, ReplicaId, u64)| known.min(cost)));
         }
         let Some((cost, id, to_read)) = free else { return Choice::Full };
@@ -150,28 +150,28 @@ impl<'a> Placer<'a> {
         // Reprocessing a prompt also delays the replica's other requests. The lower this request's priority, the more
         // their delay counts.
         let others = self.replicas[&id].room.running * u64::from(waiter.request.priority.0.min(8)) / 8;
-        let saved_us = self.set.terms.reading_us(to_read.saturating_sub(to_read_there)).saturating_mul(1 + others);
+        let saved_us = self.set.terms.prefill_us(to_read.saturating_sub(to_read_there)).saturating_mul(1 + others);
         let passed_us = waiter.passed_since.map_or(0, |since| now.0.saturating_sub(since.0));
         let wait_us = passed_us.saturating_add(self.wait_us(self.replicas[&warm].room, need));
         if wait_us < saved_us.min(self.set.terms.wait_aim_us) { Choice::WaitFor(warm) } else { Choice::Go(id) }
     }
 
     /// Estimates the time until enough requests complete on a full replica.
-    fn wait_us(&self, room: Room, need: &ReplicaNeed) -> u64 {
+    fn wait_us(&self, room: ReplicaCapacity, need: &ReplicaNeed) -> u64 {
         let running = room.running.max(1);
         let short = room.kv_tokens.map_or(0, |most| (room.held_tokens + need.tokens()).saturating_sub(most));
         let ends = (running + 1).saturating_sub(room.slots).max(short.div_ceil((room.held_tokens / running).max(1)));
         let at_once = running.min(room.slots).max(1);
-        self.set.usual().request_us().map_or(u64::MAX, |took_us| took_us.saturating_mul(ends) / at_once)
+        self.set.averages().request_us().map_or(u64::MAX, |took_us| took_us.saturating_mul(ends) / at_once)
     }
 
     fn take(&mut self, id: ReplicaId, need: &ReplicaNeed) {
         let Some(replica) = self.replicas.get_mut(&id) else { return };
         replica.room.add(need.tokens());
-        replica.lead += need.tokens().saturating_sub(replica.row.cached(need));
+        replica.lead += need.tokens().saturating_sub(replica.row.cached_tokens(need));
     }
 
-    fn count(&mut self, team: Option<Scope>, tokens: u64) {
+    fn add_team_usage(&mut self, team: Option<Scope>, tokens: u64) {
         if let Some(used) = team.and_then(|team| self.teams.get_mut(&team)) {
             (used.running, used.held_tokens) = (used.running + 1, used.held_tokens + tokens);
         }

@@ -10,18 +10,18 @@
 use super::{Config, Discipline};
 use crate::entry::Request;
 use crate::model::{ByRate, NodeId, Scope};
-use crate::time::Boot;
+use crate::time::BootTime;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The factor by which weights are scaled, so that integer division stays precise enough for small requests.
-const SCALE: u64 = 1_000;
+const WEIGHT_SCALE: u64 = 1_000;
 
 /// The interval at which waiting requests are checked for aging. Local to the leader.
-const AGING_EVERY_US: u64 = 50_000;
+const AGING_INTERVAL_US: u64 = 50_000;
 
 /// The highest priority class that a request can reach by aging.
-const OLDEST: usize = 1;
+const TOP_AGED_CLASS: usize = 1;
 
 /// A request in the queue.
 #[derive(Clone, Debug)]
@@ -30,19 +30,19 @@ pub(super) struct Waiter {
     /// The sequence number that the request's node assigned.
     pub(super) seq: u64,
     pub(super) request: Request,
-    pub(super) since: Boot,
+    pub(super) since: BootTime,
     /// The time at which the leader received the request.
-    pub(super) known_since: Boot,
+    pub(super) known_since: BootTime,
     /// The request's effective priority, including aging.
     pub(super) class: usize,
     /// The request's 1-based queue position on arrival, or `None` if it is not known yet.
     pub(super) position: Option<u32>,
     /// The time since which the request has let others pass, while waiting for the replica that has its prompt cached.
-    pub(super) passed_since: Option<Boot>,
+    pub(super) passed_since: Option<BootTime>,
 }
 
 impl Waiter {
-    fn place(&self) -> QueuePosition {
+    fn position(&self) -> QueuePosition {
         (self.since, self.node, self.seq)
     }
 
@@ -51,7 +51,7 @@ impl Waiter {
     }
 }
 
-type QueuePosition = (Boot, NodeId, u64);
+type QueuePosition = (BootTime, NodeId, u64);
 
 /// All requests that are waiting for one pool.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ pub(super) struct Queue {
     /// The virtual time for fair queuing among priorities.
     virtual_now: u64,
     /// The time at which the requests were last checked for aging.
-    aged: Boot,
+    aged: BootTime,
 }
 
 #[derive(Debug, Default)]
@@ -99,7 +99,7 @@ impl Queue {
     pub(super) fn new(levels: u8) -> Self {
         // The last class is for batch requests.
         let classes = (0..=levels.max(1)).map(|_| PriorityClass::default()).collect();
-        Self { classes, waiters: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: Boot(0) }
+        Self { classes, waiters: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: BootTime(0) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -111,7 +111,7 @@ impl Queue {
     }
 
     /// Records the 1-based queue position of a request that has just arrived.
-    pub(super) fn note_position(&mut self, node: NodeId, seq: u64) {
+    pub(super) fn record_position(&mut self, node: NodeId, seq: u64) {
         let Some(waiter) = self.waiters.get_mut(&(node, seq)) else { return };
         let position: usize = self.classes.iter().take(waiter.class + 1).map(|class| class.length).sum();
         waiter.position = Some(u32::try_from(position).unwrap_or(u32::MAX));
@@ -120,7 +120,7 @@ impl Queue {
     pub(super) fn push(&mut self, mut waiter: Waiter) {
         waiter.class = waiter.class.min(self.classes.len() - 1);
         self.remove(waiter.node, waiter.seq);
-        self.of_teams.extend(waiter.team().map(|team| (team, waiter.class, waiter.place())));
+        self.of_teams.extend(waiter.team().map(|team| (team, waiter.class, waiter.position())));
         self.classes[waiter.class].add(&waiter);
         self.waiters.insert((waiter.node, waiter.seq), Box::new(waiter));
     }
@@ -134,7 +134,7 @@ impl Queue {
         let waiter = *self.waiters.remove(&(node, seq))?;
         self.classes[waiter.class].take(&waiter, served);
         if let Some(team) = waiter.team() {
-            self.of_teams.remove(&(team, waiter.class, waiter.place()));
+            self.of_teams.remove(&(team, waiter.class, waiter.position()));
         }
         Some(waiter)
     }
@@ -144,8 +144,8 @@ impl Queue {
         let Some(waiter) = self.waiters.get_mut(&(node, seq)).filter(|waiter| class < waiter.class) else { return };
         self.classes[waiter.class].take(waiter, None);
         if let Some(team) = waiter.team() {
-            self.of_teams.remove(&(team, waiter.class, waiter.place()));
-            self.of_teams.insert((team, class, waiter.place()));
+            self.of_teams.remove(&(team, waiter.class, waiter.position()));
+            self.of_teams.insert((team, class, waiter.position()));
         }
         waiter.class = class;
         self.classes[class].add(waiter);
@@ -169,7 +169,7 @@ impl Queue {
         let node = head.node;
         let seq = head.seq;
         let index = head.class;
-        let weight = head.request.weight.max(1).saturating_mul(SCALE);
+        let weight = head.request.weight.max(1).saturating_mul(WEIGHT_SCALE);
         let class = &mut self.classes[index];
 
         // Advance the class's start tag by the request's weight divided by the class's share. Under `Hybrid`, priority
@@ -177,7 +177,7 @@ impl Queue {
         if (config.discipline != Discipline::Hybrid || index > 0) && index < usize::from(config.levels.max(1)) {
             let start = self.virtual_now.max(class.finish);
             self.virtual_now = start;
-            class.finish = start.saturating_add(weight / config.share(index));
+            class.finish = start.saturating_add(weight / config.class_weight(index));
         }
         self.take(node, seq, Some(weight))
     }
@@ -194,7 +194,7 @@ impl Queue {
 
     /// Returns the earliest time at which the leader received a waiting request in a higher class than `class`. Only
     /// each tenant's first request is considered.
-    pub(super) fn more_urgent_since(&self, class: usize) -> Option<Boot> {
+    pub(super) fn more_urgent_since(&self, class: usize) -> Option<BootTime> {
         let waiting = self.classes.iter().take(class).filter(|class| class.length > 0);
         let tenants = waiting.flat_map(|class| class.tenants.values());
         let firsts = tenants.filter_map(|queue| queue.first().and_then(|(_, node, seq)| self.get(node, seq)));
@@ -202,7 +202,7 @@ impl Queue {
     }
 
     /// Returns the queued units for each rate limit and priority class.
-    pub(super) fn waiting(&self) -> ByRate<Vec<u64>> {
+    pub(super) fn queued_units(&self) -> ByRate<Vec<u64>> {
         std::array::from_fn(|kind| self.levels().iter().map(|class| class.waiting[kind]).collect())
     }
 
@@ -212,8 +212,8 @@ impl Queue {
     }
 
     /// Ages the waiting requests by one priority level per aging interval. No request ages into priority 0.
-    pub(super) fn age(&mut self, now: Boot, config: &Config) {
-        if config.aging_us == 0 || now.0 < self.aged.0 + AGING_EVERY_US {
+    pub(super) fn age(&mut self, now: BootTime, config: &Config) {
+        if config.aging_us == 0 || now.0 < self.aged.0 + AGING_INTERVAL_US {
             return;
         }
         self.aged = now;
@@ -233,27 +233,32 @@ impl Queue {
                 let mut seen = 0;
                 let mut settled = 0;
                 for (&(since, node, seq), &own) in &queue.waiters {
-                    let aged = config.aged(own, now.0.saturating_sub(since.0));
-                    let bit = own_bit(own);
+                    let aged = config.aged_class(own, now.0.saturating_sub(since.0));
+                    let bit = priority_bit(own);
                     if aged < class {
                         overdue.push((node, seq, aged));
                     } else if own < 63 {
                         settled |= bit;
-                        at_end |= if aged <= OLDEST { bit } else { 0 };
+                        at_end |= if aged <= TOP_AGED_CLASS { bit } else { 0 };
                     }
                     // Among requests with the same original priority, the first has waited longest.
                     if seen & bit == 0 {
                         seen |= bit;
                         let most = reached.entry(own).or_insert(aged);
                         *most = aged.min(*most);
-                        firsts.extend((class > OLDEST).then_some((*tenant, own, aged.min(class), (since, node, seq))));
+                        firsts.extend((class > TOP_AGED_CLASS).then_some((
+                            *tenant,
+                            own,
+                            aged.min(class),
+                            (since, node, seq),
+                        )));
                     }
                     if settled == waiting.owns {
                         break;
                     }
                 }
                 // Most of a long queue is in this class, and scanning the rest of it would change nothing.
-                if class <= OLDEST && at_end == waiting.owns {
+                if class <= TOP_AGED_CLASS && at_end == waiting.owns {
                     break;
                 }
             }
@@ -264,7 +269,7 @@ impl Queue {
         firsts.dedup_by_key(|(tenant, own, ..)| (*tenant, *own));
         for (tenant, own, class, (_, node, seq)) in firsts {
             let along = reached.get(&own).copied().unwrap_or(class);
-            if along < class && !self.classes[OLDEST].has(tenant, own) {
+            if along < class && !self.classes[TOP_AGED_CLASS].contains(tenant, own) {
                 overdue.push((node, seq, along));
             }
         }
@@ -295,28 +300,28 @@ impl Queue {
     }
 }
 
-fn own_bit(priority: u8) -> u64 {
+fn priority_bit(priority: u8) -> u64 {
     1 << priority.min(63)
 }
 
 impl PriorityClass {
-    fn count(&mut self, waiter: &Waiter, work: fn(u64, u64) -> u64) {
+    fn update_totals(&mut self, waiter: &Waiter, work: fn(u64, u64) -> u64) {
         let units = waiter.request.spend.rates(1);
         self.waiting.iter_mut().zip(units).for_each(|(known, units)| *known = work(*known, units));
     }
 
     /// Returns whether the tenant has a request in this class with the original priority `own`.
-    fn has(&self, tenant: Option<Scope>, own: u8) -> bool {
+    fn contains(&self, tenant: Option<Scope>, own: u8) -> bool {
         self.tenants.get(&tenant).is_some_and(|queue| queue.waiters.values().any(|&known| known == own))
     }
 
     fn add(&mut self, waiter: &Waiter) {
         let tenant = waiter.request.tenant;
         let own = waiter.request.priority.0;
-        let place = waiter.place();
-        self.owns = own_bit(own) | if self.length == 0 { 0 } else { self.owns };
+        let place = waiter.position();
+        self.owns = priority_bit(own) | if self.length == 0 { 0 } else { self.owns };
         self.length += 1;
-        self.count(waiter, u64::saturating_add);
+        self.update_totals(waiter, u64::saturating_add);
         // A returning tenant gets no credit for the time that it was idle.
         let queue =
             self.tenants.entry(tenant).or_insert(TenantQueue { waiters: BTreeMap::new(), start: self.virtual_now });
@@ -335,9 +340,9 @@ impl PriorityClass {
     /// received less service go first.
     fn take(&mut self, waiter: &Waiter, served: Option<u64>) {
         let tenant = waiter.request.tenant;
-        let place = waiter.place();
+        let place = waiter.position();
         self.length -= 1;
-        self.count(waiter, u64::saturating_sub);
+        self.update_totals(waiter, u64::saturating_sub);
         let Entry::Occupied(mut entry) = self.tenants.entry(tenant) else { return };
         let queue = entry.get_mut();
         let was_first = queue.first() == Some(place);
@@ -354,11 +359,11 @@ impl PriorityClass {
             None if queue.start > self.virtual_now => _ = self.resting.insert((queue.start, tenant)),
             None => _ = entry.remove(),
         }
-        self.forget_past();
+        self.prune_idle();
     }
 
     /// Drops the idle tenant queues that are equivalent to a newly created queue.
-    fn forget_past(&mut self) {
+    fn prune_idle(&mut self) {
         while let Some(&(_, tenant)) = self.resting.first().filter(|(start, _)| *start <= self.virtual_now) {
             self.resting.pop_first();
             self.tenants.remove(&tenant);
@@ -387,8 +392,8 @@ mod tests {
             node: NodeId(0),
             seq,
             request,
-            since: Boot(seq),
-            known_since: Boot(seq),
+            since: BootTime(seq),
+            known_since: BootTime(seq),
             class: 0,
             position: None,
             passed_since: None,
@@ -406,6 +411,6 @@ mod tests {
         // Each tenant is served once. By the first tenant's second request, all others have caught up and are dropped.
         let first = [(0, 8), (3, 8), (4, 8), (5, 8), (6, 8), (7, 8), (8, 8), (9, 8)];
         assert_eq!(served, [&first[..], &[(1, 1), (2, 1)]].concat());
-        assert_eq!(queue.waiting(), [const { vec![] }; 4].map(|_: Vec<u64>| vec![0]));
+        assert_eq!(queue.queued_units(), [const { vec![] }; 4].map(|_: Vec<u64>| vec![0]));
     }
 }

@@ -36,9 +36,9 @@ impl Queues {
     }
 
     /// Records the queue position of a request that has just arrived.
-    pub(super) fn note_position(&mut self, node: NodeId, seq: u64) {
+    pub(super) fn record_position(&mut self, node: NodeId, seq: u64) {
         let queue = self.places.get(&(node, seq)).and_then(|pool| self.by_pool.get_mut(pool));
-        queue.into_iter().for_each(|queue| queue.note_position(node, seq));
+        queue.into_iter().for_each(|queue| queue.record_position(node, seq));
     }
 
     pub(super) fn remove(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
@@ -70,7 +70,7 @@ impl Queues {
     }
 
     /// Drops the empty queues.
-    pub(super) fn forget_empty(&mut self) {
+    pub(super) fn remove_empty(&mut self) {
         self.by_pool.retain(|_, queue| !queue.is_empty());
     }
 }

@@ -34,7 +34,7 @@ struct OpenRecall {
 
 impl Recalls {
     /// Creates the recall state for a term. Recall numbers in later terms are always larger.
-    pub(super) fn of_term(term: u64) -> Self {
+    pub(super) fn for_term(term: u64) -> Self {
         Self { last: term << 32, ..Self::default() }
     }
 
@@ -47,7 +47,7 @@ impl Recalls {
 
     /// Returns whether a rejection by this scope's limits is final. If nodes might hold slices of the limits, starts a
     /// recall first.
-    pub(super) fn is_refusal_final(&mut self, state: &State, scope: Scope) -> bool {
+    pub(super) fn is_rejection_final(&mut self, state: &State, scope: Scope) -> bool {
         if scope.kind == ScopeKind::Session {
             return true;
         }
@@ -59,7 +59,7 @@ impl Recalls {
     }
 
     /// Returns the recall to include in replies, and the nodes that have not processed it yet.
-    pub(super) fn open(&self) -> (SliceRecall, BTreeSet<NodeId>) {
+    pub(super) fn pending(&self) -> (SliceRecall, BTreeSet<NodeId>) {
         let open = self.rows.iter().filter(|(_, recall)| !recall.holders.is_empty());
         let number = open.clone().map(|(_, recall)| recall.number).max().unwrap_or(0);
         let holders = open.clone().flat_map(|(_, recall)| recall.holders.iter().copied()).collect();
@@ -79,7 +79,7 @@ impl Recalls {
         !self.parked.is_empty()
     }
 
-    pub(super) fn leave(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
+    pub(super) fn remove(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
         self.parked.remove(&(node, seq)).map(|(_, waiter)| waiter)
     }
 
@@ -99,7 +99,7 @@ impl Recalls {
 
 impl Policy {
     /// Returns parked requests to their queues once every node with a slice has returned its unused capacity.
-    pub(super) fn follow_recalls(&mut self, stamp: Stamp, plan: &mut Plan) {
+    pub(super) fn finish_recalls(&mut self, stamp: Stamp, plan: &mut Plan) {
         for recall in self.recalls.rows.values_mut() {
             // Stop waiting for an unresponsive node once its lease has expired. The node keeps what it holds.
             let is_late = stamp.0 >= recall.since.0 + LEASE_US;
@@ -127,10 +127,10 @@ impl Policy {
                 let others = taken.get(&limits.scope).copied().unwrap_or_default().saturating_add(queued);
                 state.lendable(limits, amounts, others, stamp)
             });
-            let is_enough = if amounts.is_of_tokens() {
+            let is_enough = if amounts.is_tokens_only() {
                 amounts.spend.tokens > 0
             } else {
-                amounts.requests >= REQUESTS_MIN || amounts.is_of_permits()
+                amounts.requests >= REQUESTS_MIN || amounts.is_permits_only()
             };
             if is_enough {
                 for limits in tenants.iter() {

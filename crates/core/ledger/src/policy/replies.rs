@@ -1,18 +1,18 @@
 //! Conversion of a round's outcomes into replies to the nodes.
 
-use super::{Plan, Policy, ReceivedContact, Waiter};
+use super::{Plan, Policy, ReceivedMessage, Waiter};
 use crate::entry::{
-    Amounts, Applied, Backlog, Hold, LeaderDecision, LeaseId, Outcome, PoolReply, Reply, Retry, SliceRecall,
+    Amounts, ApplyResult, Backlog, Hold, LeaderDecision, LeaseId, Outcome, PoolReply, Reply, Retry, SliceRecall,
 };
 use crate::model::{CallerAmounts, Dimension, NodeId, PoolId, Scope, ScopeKind};
 use crate::state::State;
-use crate::time::Boot;
+use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The contents of a reply to one node, while the reply is being built.
 #[derive(Default)]
 struct PendingReply {
-    answers_to: Option<(u64, Boot)>,
+    answers_to: Option<(u64, BootTime)>,
     decisions: Vec<(u64, LeaderDecision)>,
     pools: BTreeSet<PoolId>,
 }
@@ -21,13 +21,13 @@ struct PendingReply {
 type PendingReplies = BTreeMap<NodeId, PendingReply>;
 
 /// Rejections by concurrency limits in one round, which may need a check first (`permit_checks`).
-struct OverConcurrency {
+struct ConcurrencyRejections {
     /// Requests whose check of a scope has just completed.
     checked: BTreeSet<(NodeId, u64, Scope)>,
     unchecked: Vec<(Scope, Waiter)>,
 }
 
-impl OverConcurrency {
+impl ConcurrencyRejections {
     /// Returns whether a rejection must wait for a permit check. Sessions need no check, because a request waits on its
     /// node while its session is at the limit.
     fn needs_check(&self, waiter: &Waiter, scope: Scope, dimension: Dimension) -> bool {
@@ -39,7 +39,7 @@ impl OverConcurrency {
 
 impl Policy {
     /// Turns the outcomes of a round into replies. `state` is the ledger state after the round.
-    pub fn finish(&mut self, state: &State, plan: Plan, applied: &Applied) -> Vec<Reply> {
+    pub fn finish(&mut self, state: &State, plan: Plan, applied: &ApplyResult) -> Vec<Reply> {
         if applied.void {
             self.abandon(plan);
             return Vec::new();
@@ -47,13 +47,13 @@ impl Policy {
         let mut replies = PendingReplies::new();
         self.acknowledge(state, &plan.contacts, applied, &mut replies);
 
-        let mut over = OverConcurrency { checked: plan.checked, unchecked: Vec::new() };
+        let mut over = ConcurrencyRejections { checked: plan.checked, unchecked: Vec::new() };
 
         // Decide the proposed reservations, first for individual requests and then for caller slices.
         for (op, who, waiter) in plan.reserves {
             let outcome = applied.outcomes.get(op).cloned().unwrap_or(Outcome::Short);
             if matches!(outcome, Outcome::Reserved(_)) {
-                self.note_inversion(plan.planned, &waiter);
+                self.record_inversion(plan.planned, &waiter);
             }
             self.decide(state, who, waiter, outcome, &mut over, &mut replies);
         }
@@ -70,14 +70,14 @@ impl Policy {
         }
 
         // If a tenant's limit rejects a newly queued request, reject it now instead of after its wait.
-        self.refuse_new(state, &plan.new_requests, &mut over, &mut replies);
+        self.reject_new(state, &plan.new_requests, &mut over, &mut replies);
         for (scope, waiter) in self.start_permit_checks(plan.planned, state, over.unchecked) {
             self.release_demand(&waiter.request);
-            let decision = refused(state, scope, Dimension::Concurrent, Retry::OnRelease);
+            let decision = build_rejection(state, scope, Dimension::Concurrent, Retry::OnRelease);
             replies.entry(waiter.node).or_default().decisions.push((waiter.seq, decision));
         }
         self.shorten_permit_checks(state);
-        self.remember_refusals(plan.planned, &replies);
+        self.record_rejections(plan.planned, &replies);
         for (node, seq, refused) in plan.repeated_refusals {
             replies.entry(node).or_default().decisions.push((seq, refused));
         }
@@ -86,15 +86,15 @@ impl Policy {
         for &(node, pool) in &plan.touched {
             replies.entry(node).or_default().pools.insert(pool);
         }
-        self.note_contention(state, &mut replies);
-        let (recall, holders) = self.recalls.open();
+        self.notify_contention(state, &mut replies);
+        let (recall, holders) = self.recalls.pending();
         let checks = self.permit_checks.pending();
         holders.iter().chain(checks.keys()).for_each(|&node| _ = replies.entry(node).or_default());
 
         let replies = replies.into_iter().filter_map(|(node, pending)| {
-            let who = state.who(node)?;
+            let who = state.lease_id(node)?;
             let number = checks.get(&node).map_or(recall.number, |&number| number.max(recall.number));
-            Some(Reply { recall: SliceRecall { number, ..recall.clone() }, ..self.reply(state, who, pending) })
+            Some(Reply { recall: SliceRecall { number, ..recall.clone() }, ..self.build_reply(state, who, pending) })
         });
         replies.collect()
     }
@@ -104,11 +104,11 @@ impl Policy {
     fn acknowledge(
         &self,
         state: &State,
-        contacts: &[ReceivedContact],
-        applied: &Applied,
+        contacts: &[ReceivedMessage],
+        applied: &ApplyResult,
         replies: &mut PendingReplies,
     ) {
-        let contended = self.contended(state);
+        let contended = self.contended_pools(state);
         for contact in contacts {
             let reply = replies.entry(contact.who.node).or_default();
             let is_newest = reply.answers_to.is_none_or(|(number, _)| number < contact.number);
@@ -128,7 +128,7 @@ impl Policy {
         }
     }
 
-    fn note_inversion(&mut self, planned: Boot, granted: &Waiter) {
+    fn record_inversion(&mut self, planned: BootTime, granted: &Waiter) {
         let passed = self.queues.get(granted.request.pool).and_then(|queue| queue.more_urgent_since(granted.class));
         let waited_us = passed.map_or(0, |since| planned.0.saturating_sub(since.0));
         self.inversion_us_max = self.inversion_us_max.max(waited_us);
@@ -141,14 +141,14 @@ impl Policy {
         who: LeaseId,
         waiter: Waiter,
         outcome: Outcome,
-        over: &mut OverConcurrency,
+        over: &mut ConcurrencyRejections,
         replies: &mut PendingReplies,
     ) {
         let node = waiter.node;
         let seq = waiter.seq;
         let pool = waiter.request.pool;
         // A process that started in this same entry must not receive a decision on its predecessor's request.
-        let same_life = state.who(node).is_some_and(|now| now.incarnation == who.incarnation);
+        let same_life = state.lease_id(node).is_some_and(|now| now.incarnation == who.incarnation);
         let decision = match outcome {
             Outcome::Reserved(hold) => {
                 let priority = waiter.request.priority.0;
@@ -157,7 +157,7 @@ impl Policy {
                 Some(LeaderDecision::Granted { epoch: who.epoch, hold, position: waiter.position, aged })
             }
             // Nodes might hold unused slices of the limit, which must be recalled first.
-            Outcome::Refused { scope, .. } if !self.recalls.is_refusal_final(state, scope) => {
+            Outcome::Refused { scope, .. } if !self.recalls.is_rejection_final(state, scope) => {
                 self.recalls.park(scope, waiter);
                 return;
             }
@@ -165,7 +165,7 @@ impl Policy {
                 over.unchecked.push((scope, waiter));
                 return;
             }
-            Outcome::Refused { scope, dimension, retry } => Some(refused(state, scope, dimension, retry)),
+            Outcome::Refused { scope, dimension, retry } => Some(build_rejection(state, scope, dimension, retry)),
             // The forecast was too high.
             Outcome::Short => {
                 self.requeue(waiter);
@@ -181,11 +181,11 @@ impl Policy {
 
     /// Rejects the new requests that a tenant's limit cannot admit in addition to the requests already queued. Records
     /// the queue position of the other new requests.
-    fn refuse_new(
+    fn reject_new(
         &mut self,
         state: &State,
         new: &[(PoolId, NodeId, u64)],
-        over: &mut OverConcurrency,
+        over: &mut ConcurrencyRejections,
         replies: &mut PendingReplies,
     ) {
         for &(pool, node, seq) in new {
@@ -194,15 +194,15 @@ impl Policy {
             let refusal = request.tenants.iter().find_map(|limits| {
                 let all = self.queued_demand.get(&limits.scope).copied().unwrap_or_default();
                 let own = CallerAmounts::request(request.spend);
-                let (dimension, retry) = state.tenant_refuses(limits, own, all.saturating_sub(own), state.stamp())?;
+                let (dimension, retry) = state.rejecting_limit(limits, own, all.saturating_sub(own), state.stamp())?;
                 Some((limits.scope, dimension, retry))
             });
             let Some((scope, dimension, retry)) = refusal else {
-                self.queues.note_position(node, seq);
+                self.queues.record_position(node, seq);
                 continue;
             };
             let Some(waiter) = self.queues.remove(node, seq) else { continue };
-            if !self.recalls.is_refusal_final(state, scope) {
+            if !self.recalls.is_rejection_final(state, scope) {
                 self.recalls.park(scope, waiter);
                 continue;
             }
@@ -211,12 +211,12 @@ impl Policy {
                 continue;
             }
             self.release_demand(&waiter.request);
-            let decision = refused(state, scope, dimension, retry);
+            let decision = build_rejection(state, scope, dimension, retry);
             replies.entry(node).or_default().decisions.push((seq, decision));
         }
     }
 
-    fn remember_refusals(&mut self, now: Boot, replies: &PendingReplies) {
+    fn record_rejections(&mut self, now: BootTime, replies: &PendingReplies) {
         for (node, reply) in replies {
             let Some(peer) = self.peers.get_mut(node) else { continue };
             let is_refusal = |decision: &LeaderDecision| matches!(decision, LeaderDecision::Refused { .. });
@@ -226,9 +226,9 @@ impl Policy {
     }
 
     /// Adds a reply for every node when a pool becomes contended or stops being contended.
-    fn note_contention(&mut self, state: &State, replies: &mut PendingReplies) {
-        self.queues.forget_empty();
-        let contended = self.contended(state);
+    fn notify_contention(&mut self, state: &State, replies: &mut PendingReplies) {
+        self.queues.remove_empty();
+        let contended = self.contended_pools(state);
         for (&node, peer) in &mut self.peers {
             if peer.contended != contended {
                 let changed = peer.contended.symmetric_difference(&contended).copied();
@@ -240,16 +240,16 @@ impl Policy {
 
     /// Returns the pools for which nodes must not admit requests locally, because requests are queued or the provider
     /// requested a backoff.
-    fn contended(&self, state: &State) -> BTreeSet<PoolId> {
-        let waited_for = self.queues.iter().map(|(pool, _)| pool).filter(|&pool| self.is_waited_for(state, pool));
-        waited_for.chain(state.pools.resting()).collect()
+    fn contended_pools(&self, state: &State) -> BTreeSet<PoolId> {
+        let waited_for = self.queues.iter().map(|(pool, _)| pool).filter(|&pool| self.has_waiters(state, pool));
+        waited_for.chain(state.pools.backoff_pools()).collect()
     }
 
-    fn reply(&self, state: &State, who: LeaseId, pending: PendingReply) -> Reply {
+    fn build_reply(&self, state: &State, who: LeaseId, pending: PendingReply) -> Reply {
         let pools = pending.pools.iter().filter_map(|&id| self.pool_reply(state, who, id)).collect();
         Reply {
             term: self.term,
-            index: state.at().index,
+            index: state.last_applied().index,
             stamp: state.stamp(),
             who,
             answers_to: pending.answers_to,
@@ -269,7 +269,7 @@ impl Policy {
         });
         let queue = self.queues.get(id);
         let now = state.stamp();
-        let mut waiting = queue.map(|queue| queue.waiting()).unwrap_or_default();
+        let mut waiting = queue.map(|queue| queue.queued_units()).unwrap_or_default();
         for (waiting, bucket) in waiting.iter_mut().zip(pool.buckets()) {
             // Debt is repaid before any request is served, so it counts toward the highest priority.
             let debt = bucket.map_or(0, |bucket| bucket.debt_at(now));
@@ -279,8 +279,8 @@ impl Policy {
             }
         }
         let levels = pool.buckets().map(|bucket| bucket.map_or(0, |bucket| bucket.level_at(now)));
-        let rest_us = pool.rests_until(now, state.rules).map_or(0, |opens| opens.0.saturating_sub(now.0));
-        let contended = self.is_waited_for(state, id) || pool.is_resting() || state.is_leaving(who.node);
+        let rest_us = pool.backoff_until(now, state.rules).map_or(0, |opens| opens.0.saturating_sub(now.0));
+        let contended = self.has_waiters(state, id) || pool.is_backing_off() || state.is_leaving(who.node);
         Some(PoolReply { pool: id, granted, contended, backlog: Backlog { waiting, levels, rest_us } })
     }
 }
@@ -290,13 +290,13 @@ fn grants_not_started(state: &State, node: NodeId) -> impl Iterator<Item = (u64,
     let open = state.nodes.get(&node).into_iter().flat_map(|row| row.open.iter().map(move |open| (row.epoch, open)));
     let attached = open.filter(|(epoch, (_, reservation))| reservation.attached && reservation.epoch == *epoch);
     attached.map(move |(epoch, (&seq, reservation))| {
-        let replica = state.who(node).and_then(|who| state.replica_of(who, seq)).map(|(_, replica)| replica);
+        let replica = state.lease_id(node).and_then(|who| state.assigned_replica(who, seq)).map(|(_, replica)| replica);
         let hold = Hold { replica, ..reservation.hold() };
         (seq, LeaderDecision::Granted { epoch, hold, position: None, aged: false })
     })
 }
 
-fn refused(state: &State, scope: Scope, dimension: Dimension, retry: Retry) -> LeaderDecision {
+fn build_rejection(state: &State, scope: Scope, dimension: Dimension, retry: Retry) -> LeaderDecision {
     LeaderDecision::Refused { scope, dimension, retry, retry_us: retry_us(state, retry) }
 }
 

@@ -12,24 +12,25 @@ const ROLLS_MAX: usize = 400;
 
 /// The time without a message after which a node no longer counts toward the majority. Every connected node sends a
 /// message at least once a day, when the day ends.
-const SILENT_US: u64 = 2 * 86_400_000_000;
+const NODE_TIMEOUT_US: u64 = 2 * 86_400_000_000;
 
 impl Policy {
     /// Advances the quota windows one at a time to the windows that a majority of the nodes report. The very first
     /// windows are set before any node sends a message.
     pub(super) fn roll(&self, stamp: Stamp, state: &State, plan: &mut Plan) {
         let ledger = state.windows();
-        let day = self.agreed(stamp, state, |windows| windows.day);
-        let month = self.agreed(stamp, state, |windows| windows.month);
+        let day = self.majority_window(stamp, state, |windows| windows.day);
+        let month = self.majority_window(stamp, state, |windows| windows.month);
         plan.ops.extend(steps(ledger.day, day).map(|day| Op::RollDay { day }));
         plan.ops.extend(steps(ledger.month, month).map(|month| Op::RollMonth { month }));
-        let quarter = self.agreed(stamp, state, |windows| windows.quarter);
+        let quarter = self.majority_window(stamp, state, |windows| windows.quarter);
         plan.ops.extend((quarter > ledger.quarter).then_some(Op::RollQuarter { quarter }));
     }
 
     /// Returns the latest window that a majority of the clocks have reached, or 0 if there is no majority.
-    fn agreed(&self, stamp: Stamp, state: &State, window: impl Fn(Windows) -> u64) -> u64 {
-        let nodes = state.nodes().filter(|(_, row)| stamp.0 < row.renewed().0.saturating_add(SILENT_US)).count();
+    fn majority_window(&self, stamp: Stamp, state: &State, window: impl Fn(Windows) -> u64) -> u64 {
+        let nodes =
+            state.nodes().filter(|(_, row)| stamp.0 < row.renewed_at().0.saturating_add(NODE_TIMEOUT_US)).count();
         let mut shown: Vec<u64> = self.peers.values().map(|peer| window(peer.windows)).collect();
         shown.sort_unstable_by(|a, b| b.cmp(a));
         shown.get(nodes / 2).copied().unwrap_or(0)

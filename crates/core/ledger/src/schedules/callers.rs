@@ -1,7 +1,7 @@
 //! Scripted scenarios for callers' rate limits. The lease rules apply to caller slices in the same way as to pool
 //! slices.
 
-use super::rig::{Rig, request_of, tokens};
+use super::rig::{Rig, tenant_request, token_limits};
 use super::{BURST, HOLDER, SECOND, SPENDER};
 use crate::entry::Op;
 use crate::holder::{Decision, Request};
@@ -18,7 +18,7 @@ fn caller(tokens: u64) -> Request {
     let scope = Scope { kind: ScopeKind::Team, id: [3; 16] };
     let quotas = Quotas::default();
     let limits = TenantLimits { tokens: Some(RATE), quotas, ..TenantLimits::unlimited(scope, 1) };
-    request_of(5, tokens, None, &[limits])
+    tenant_request(5, tokens, None, &[limits])
 }
 
 /// Submits `requests` requests to a node, sends the admitted requests, and returns their number. Each request uses its
@@ -33,7 +33,7 @@ fn spend(rig: &mut Rig, node: usize, requests: usize, tokens: u64) -> usize {
 
 /// Exhausts the holder's slice.
 fn spend_slice(rig: &mut Rig) {
-    let (tokens, _) = rig.holder(HOLDER).holds_of_caller(&caller(COST).tenants);
+    let (tokens, _) = rig.holder(HOLDER).caller_holdings(&caller(COST).tenants);
     spend(rig, HOLDER, usize::try_from(tokens / COST).unwrap(), COST);
 }
 
@@ -47,15 +47,15 @@ fn spend_rest(rig: &mut Rig) {
 /// Creates three nodes, one of which holds a slice of the caller's rate limit. The rest of the bucket is full.
 fn with_slice(rules: Rules) -> Rig {
     let plenty = BucketLimit { rate: Rate::per_sec(100 * BURST), burst: 100 * BURST };
-    let mut rig = Rig::new(3, rules, tokens(plenty));
-    rig.lead(2);
+    let mut rig = Rig::new(3, rules, token_limits(plenty));
+    rig.make_leader(2);
     for _ in 0..300 {
         rig.run(2_000);
         assert_eq!(spend(&mut rig, HOLDER, 1, COST), 1);
-        if rig.holder(HOLDER).holds_of_caller(&caller(COST).tenants).0 >= BURST / 8 {
+        if rig.holder(HOLDER).caller_holdings(&caller(COST).tenants).0 >= BURST / 8 {
             // Wait for the earlier slices to be returned.
             rig.run(SECOND / 2);
-            assert!(rig.holder(HOLDER).holds_of_caller(&caller(COST).tenants).0 >= BURST / 8);
+            assert!(rig.holder(HOLDER).caller_holdings(&caller(COST).tenants).0 >= BURST / 8);
             return rig;
         }
     }
@@ -67,7 +67,7 @@ fn check(letter: char, schedule: impl Fn(&mut Rig)) {
     let run = |rules| {
         let mut rig = with_slice(rules);
         schedule(&mut rig);
-        assert_eq!(rig.state.digest(), rig.digest_of_replay());
+        assert_eq!(rig.state.digest(), rig.replay_digest());
         rig
     };
     let sound = run(Rules::ALL);
@@ -80,7 +80,7 @@ fn check(letter: char, schedule: impl Fn(&mut Rig)) {
 #[test]
 fn with_rule_a_off_a_rate_refills_while_an_idle_node_holds_its_slice() {
     check('a', |rig| {
-        rig.pass(2 * SECOND);
+        rig.advance_time(2 * SECOND);
         spend_slice(rig);
         spend_rest(rig);
     });
@@ -89,10 +89,10 @@ fn with_rule_a_off_a_rate_refills_while_an_idle_node_holds_its_slice() {
 #[test]
 fn with_rule_b_off_a_cut_off_node_admits_past_its_lease() {
     check('b', |rig| {
-        rig.cut_off(HOLDER);
-        rig.pass(LEASE_US + SECOND / 100);
-        rig.round(Vec::new());
-        rig.pass(2 * SECOND);
+        rig.disconnect(HOLDER);
+        rig.advance_time(LEASE_US + SECOND / 100);
+        rig.run_round(Vec::new());
+        rig.advance_time(2 * SECOND);
         spend_slice(rig);
         spend_rest(rig);
     });
@@ -101,11 +101,11 @@ fn with_rule_b_off_a_cut_off_node_admits_past_its_lease() {
 #[test]
 fn with_rule_d_off_the_rate_spent_by_a_lost_node_is_spent_again() {
     check('d', |rig| {
-        rig.cut_off(HOLDER);
-        rig.pass(LEASE_US - SECOND / 2);
+        rig.disconnect(HOLDER);
+        rig.advance_time(LEASE_US - SECOND / 2);
         spend_slice(rig);
-        rig.pass(SECOND / 2 + SECOND / 100);
-        rig.round(Vec::new());
+        rig.advance_time(SECOND / 2 + SECOND / 100);
+        rig.run_round(Vec::new());
         spend_rest(rig);
     });
 }
@@ -114,19 +114,19 @@ fn with_rule_d_off_the_rate_spent_by_a_lost_node_is_spent_again() {
 fn with_rule_a_off_a_rate_refills_while_a_reply_is_in_flight() {
     let run = |rules| {
         let plenty = BucketLimit { rate: Rate::per_sec(100 * BURST), burst: 100 * BURST };
-        let mut rig = Rig::new(3, rules, tokens(plenty));
+        let mut rig = Rig::new(3, rules, token_limits(plenty));
         rig.propose(vec![Op::Finalize { level: 6 }]);
-        rig.lead(2);
+        rig.make_leader(2);
         rig.run(SECOND);
         let Decision::Wait(_) = rig.admit(HOLDER, &caller(BURST / 2)) else { panic!("it has no slice") };
-        let contact = rig.next_contact(HOLDER).unwrap();
+        let contact = rig.next_message(HOLDER).unwrap();
         let replies = rig.replies_to(vec![contact]);
         // The network delays the reply for almost the whole lease.
-        rig.cut_off(HOLDER);
-        rig.pass(LEASE_US - SECOND / 2);
-        rig.join(HOLDER);
+        rig.disconnect(HOLDER);
+        rig.advance_time(LEASE_US - SECOND / 2);
+        rig.reconnect(HOLDER);
         replies.iter().for_each(|reply| rig.deliver(reply));
-        let ticket = rig.granted(HOLDER).pop().unwrap();
+        let ticket = rig.take_granted(HOLDER).pop().unwrap();
         rig.send(HOLDER, ticket, BURST / 2).unwrap();
         spend_rest(&mut rig);
         rig
@@ -134,7 +134,7 @@ fn with_rule_a_off_a_rate_refills_while_a_reply_is_in_flight() {
     let sound = run(Rules::ALL);
     assert_eq!(sound.excess(RATE), 0);
     assert!(sound.arrived_since(0) >= BURST * 3 / 4);
-    assert_eq!(sound.state.digest(), sound.digest_of_replay());
+    assert_eq!(sound.state.digest(), sound.replay_digest());
     assert!(run(Rules::without('a')).excess(RATE) > u128::from(BURST) / 4);
 }
 

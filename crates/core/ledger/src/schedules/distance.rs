@@ -2,8 +2,8 @@
 //! limits behave.
 
 use super::SECOND;
-use super::rig::{Rig, request, request_of};
-use crate::entry::{Contact, Reply};
+use super::rig::{Rig, request, tenant_request};
+use crate::entry::{NodeMessage, Reply};
 use crate::holder::{Decision, Request, Ticket, WaitId, WaitOutcome};
 use crate::model::{PoolLimits, Scope, ScopeKind, Spend, TenantLimits};
 use crate::rules::Rules;
@@ -18,7 +18,7 @@ struct Network {
     rig: Rig,
     /// The round trip from each node to the leader.
     round_trips_us: [u64; 3],
-    contacts: Vec<(u64, Contact)>,
+    contacts: Vec<(u64, NodeMessage)>,
     replies: Vec<(u64, Reply)>,
     next_round_us: u64,
     /// Nodes whose messages are lost.
@@ -39,7 +39,7 @@ impl Network {
         let now_us = self.rig.elapsed_us();
         let commit_us = self.round_trips_us[1];
         for node in 0..3 {
-            let contact = self.rig.next_contact(node).filter(|_| !self.muted.contains(&node));
+            let contact = self.rig.next_message(node).filter(|_| !self.muted.contains(&node));
             self.contacts.extend(contact.map(|contact| (now_us + self.round_trips_us[node] / 2, contact)));
         }
         if now_us >= self.next_round_us {
@@ -53,7 +53,7 @@ impl Network {
                 self.next_round_us = now_us + commit_us / 8;
             }
         }
-        self.rig.pass(STEP_US);
+        self.rig.advance_time(STEP_US);
         for (_, reply) in self.replies.extract_if(.., |(at_us, _)| *at_us <= now_us + STEP_US) {
             self.rig.deliver(&reply);
         }
@@ -142,9 +142,9 @@ struct Totals {
     busy_us: u64,
 }
 
-fn limited(kind: ScopeKind, id: u8, concurrent: u64) -> Request {
+fn limited_request(kind: ScopeKind, id: u8, concurrent: u64) -> Request {
     let unlimited = TenantLimits::unlimited(Scope { kind, id: [id; 16] }, 1);
-    request_of(5, 1, None, &[TenantLimits { concurrent: Some(concurrent), ..unlimited }])
+    tenant_request(5, 1, None, &[TenantLimits { concurrent: Some(concurrent), ..unlimited }])
 }
 
 /// Returns a pool without limits and a pool with limits. Both are tested because a recall treats reservations in a pool
@@ -159,11 +159,11 @@ fn a_decision_takes_at_most_two_and_a_half_round_trips_while_other_messages_are_
     for caller in 0..100 {
         // Other requests keep this node and the leader busy, at a different phase each time.
         for node in [2, 1] {
-            network.rig.admit(node, &limited(ScopeKind::User, caller, 2));
+            network.rig.admit(node, &limited_request(ScopeKind::User, caller, 2));
             (0..u64::from(caller) * 7 % 90).for_each(|_| network.step());
         }
         let began_us = network.rig.elapsed_us();
-        let ticket = network.decide(1, &limited(ScopeKind::Key, caller, 1)).unwrap();
+        let ticket = network.decide(1, &limited_request(ScopeKind::Key, caller, 1)).unwrap();
         let took_us = network.rig.elapsed_us() - began_us;
         assert!((300_000..=375_000).contains(&took_us), "{took_us} us");
         network.rig.holder(1).settle(ticket, Spend::tokens(1));
@@ -175,7 +175,7 @@ fn as_many_sequential_clients_as_a_limit_allows_are_never_rejected() {
     for followers_ms in [[8, 8], [30, 30], [150, 150], [8, 150]] {
         for (pool, clients) in pools().into_iter().flat_map(|pool| [1, 2, 5, 24].map(|clients| (pool, clients))) {
             let mut network = Network::new(followers_ms, pool);
-            let request = limited(ScopeKind::Team, 1, clients as u64);
+            let request = limited_request(ScopeKind::Team, 1, clients as u64);
             let totals = network.run_clients(clients, &request, |number| number * 7_919 % 400 * 1_000, 12 * SECOND);
             assert!(totals.served >= 10 * clients as u64, "{followers_ms:?}, {clients} clients: {totals:?}");
             assert_eq!(totals.rejected, 0, "{followers_ms:?}, {clients} clients: {totals:?}");
@@ -187,7 +187,7 @@ fn as_many_sequential_clients_as_a_limit_allows_are_never_rejected() {
 fn excess_requests_are_rejected_and_a_flood_of_them_shares_its_checks() {
     for pool in pools() {
         let mut network = Network::new([30, 30], pool);
-        let totals = network.run_clients(200, &limited(ScopeKind::Key, 1, 4), |_| SECOND, 3 * SECOND);
+        let totals = network.run_clients(200, &limited_request(ScopeKind::Key, 1, 4), |_| SECOND, 3 * SECOND);
         assert_eq!(totals.running_max, 4, "{totals:?}");
         // Each client gets a rejection within five round trips, and many rejections share a log entry.
         assert!(totals.rejected >= 196 * 19, "{totals:?}");
@@ -199,7 +199,7 @@ fn excess_requests_are_rejected_and_a_flood_of_them_shares_its_checks() {
 fn a_rejection_waits_for_other_nodes_only_if_they_hold_permits_and_not_for_long() {
     let [_, pool] = pools();
     let mut network = Network::new([30, 30], pool);
-    let request = limited(ScopeKind::Key, 1, 1);
+    let request = limited_request(ScopeKind::Key, 1, 1);
     let _running = network.decide(1, &request).unwrap();
     let mut rejected_after_us = |node, muted: &[usize]| {
         network.muted = muted.to_vec();

@@ -1,6 +1,6 @@
 //! A scripted scenario for time-based schedules. Without rule (p), one wrong clock applies a nighttime limit at noon.
 
-use super::rig::{Rig, tokens};
+use super::rig::{Rig, token_limits};
 use super::{BURST, LIMIT, SECOND};
 use crate::entry::Op;
 use crate::model::{BucketLimit, NodeId, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
@@ -9,7 +9,7 @@ use crate::rules::Rules;
 /// Drains a pool whose burst is four times as large at night, while one of three clocks shows nighttime. Returns the
 /// tokens that were sent.
 fn spent_at_noon(rules: Rules) -> u64 {
-    let mut rig = Rig::new(3, rules, tokens(LIMIT));
+    let mut rig = Rig::new(3, rules, token_limits(LIMIT));
     let at_night = TimedValue::Tokens(Some(BucketLimit { burst: 4 * BURST, ..LIMIT }));
     let sets = vec![(TimedSubject::Pool("pool".into()), at_night)];
     let rule = TimeRule { name: "night".into(), text: "".into(), sets };
@@ -21,7 +21,7 @@ fn spent_at_noon(rules: Rules) -> u64 {
     (0..3).for_each(|node| rig.holder(node).set_pool(super::rig::POOL, limits));
     rig.run(60 * SECOND);
     rig.spend(0, 60, BURST / 16);
-    assert_eq!(rig.state.digest(), rig.digest_of_replay());
+    assert_eq!(rig.state.digest(), rig.replay_digest());
     rig.arrived_since(0)
 }
 

@@ -1,7 +1,7 @@
 //! Tests of requests that are larger than the burst size. Such a request is admitted when the bucket is full, and later
 //! requests wait until its debt is repaid.
 
-use super::rig::{Rig, request, request_of, tokens};
+use super::rig::{Rig, request, tenant_request, token_limits};
 use super::{LIMIT, SECOND};
 use crate::entry::{Op, Retry};
 use crate::holder::{Decision, WaitOutcome};
@@ -12,9 +12,9 @@ use crate::rules::Rules;
 const LARGE: u64 = 20_000;
 
 fn rig(rules: Rules, level: u32) -> Rig {
-    let mut rig = Rig::new(3, rules, tokens(LIMIT));
+    let mut rig = Rig::new(3, rules, token_limits(LIMIT));
     rig.propose(vec![Op::Finalize { level }]);
-    rig.learn_pools();
+    rig.sync_pools();
     rig
 }
 
@@ -27,18 +27,18 @@ fn an_oversized_request_is_admitted_on_a_full_bucket_and_others_wait_out_the_deb
     let mut waited = 0..12;
     let went = waited.find_map(|_| {
         rig.run(SECOND / 20);
-        rig.granted(0).pop()
+        rig.take_granted(0).pop()
     });
     assert_eq!(waited.start, 11, "it is full again after half a second");
     let ticket = rig.send(0, went.unwrap(), LARGE).unwrap();
     rig.holder(0).settle(ticket, Spend::tokens(LARGE));
     assert_eq!(rig.spend(1, 1, 100), 0, "12,000 tokens are to be paid back first");
     rig.run(2 * SECOND);
-    assert!(rig.granted(1).is_empty());
+    assert!(rig.take_granted(1).is_empty());
     rig.run(SECOND);
-    assert_eq!(rig.granted(1).len(), 1, "by 4,000 a second");
+    assert_eq!(rig.take_granted(1).len(), 1, "by 4,000 a second");
     assert_eq!(rig.excess(BucketLimit { burst: LARGE, ..LIMIT }), 0);
-    assert_eq!(rig.state.digest(), rig.digest_of_replay());
+    assert_eq!(rig.state.digest(), rig.replay_digest());
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn small_key() -> TenantLimits {
 }
 
 fn is_admitted(rig: &mut Rig, node: usize, tokens: u64) -> bool {
-    let Some(ticket) = rig.admit_copies(node, 1, &request_of(5, tokens, None, &[small_key()])).pop() else {
+    let Some(ticket) = rig.admit_copies(node, 1, &tenant_request(5, tokens, None, &[small_key()])).pop() else {
         return false;
     };
     rig.holder(node).settle(ticket, Spend::tokens(tokens));
@@ -71,9 +71,9 @@ fn a_new_or_dropped_tenant_is_admitted_one_minute_of_its_rate_and_no_more() {
     let mut rig = rig(Rules::ALL, 7);
     for node in 0..3 {
         assert!(rig.state.tenant_view(small_key().scope, rig.state.stamp()).is_none());
-        assert!(matches!(rig.admit(node, &request_of(5, 101, None, &[small_key()])), Decision::Wait(_)));
+        assert!(matches!(rig.admit(node, &tenant_request(5, 101, None, &[small_key()])), Decision::Wait(_)));
         rig.exchange_all();
-        let refused = rig.refused().into_iter().find(|((at, _), _)| *at == node).map(|(_, outcome)| outcome);
+        let refused = rig.rejections().into_iter().find(|((at, _), _)| *at == node).map(|(_, outcome)| outcome);
         assert!(matches!(refused, Some(WaitOutcome::Refused { retry: Retry::Never(100), .. })), "{refused:?}");
         assert!(is_admitted(&mut rig, node, 100));
         rig.run(70 * SECOND);
@@ -94,11 +94,11 @@ fn a_waiting_request_is_evicted_when_its_pool_is_lowered_below_its_size() {
     assert_eq!(rig.spend(0, 1, LIMIT.burst), 1);
     let Decision::Wait(large) = rig.admit(1, &request(LARGE)) else { panic!("the bucket is empty") };
     rig.exchange_all();
-    let limits = tokens(BucketLimit { rate: Rate::per_sec(100), burst: 100 });
+    let limits = token_limits(BucketLimit { rate: Rate::per_sec(100), burst: 100 });
     rig.set_pool(limits);
     rig.run(3 * SECOND);
-    assert!(rig.granted(1).is_empty(), "the bucket is full, but a minute holds only 6,000 tokens");
-    rig.learn_pools();
+    assert!(rig.take_granted(1).is_empty(), "the bucket is full, but a minute holds only 6,000 tokens");
+    rig.sync_pools();
     assert_eq!(rig.holder(1).evict_oversized(), [large]);
     assert_eq!(rig.spend(1, 1, 6_000), 1);
 }

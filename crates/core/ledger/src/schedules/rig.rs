@@ -3,13 +3,13 @@
 //!
 //! The rig contains no admission logic. The messages that a scenario exchanges arrive twice and out of order.
 
-use crate::entry::{Contact, Entry, LogPos, Op, Outcome, Reply};
+use crate::entry::{Entry, LogPos, NodeMessage, Op, Outcome, Reply};
 use crate::holder::{Decision, LeaseHolder, Request, Ticket, WaitId, WaitOutcome};
 use crate::model::{BucketLimit, DegradedMode, NodeId, PoolId, PoolLimits, Priority, Scope, Tenants};
 use crate::policy::{Config, Discipline, Policy};
 use crate::rules::Rules;
 use crate::state::{Digest, State};
-use crate::time::{Boot, LedgerClock, SEND_WITHIN_US, Stamp};
+use crate::time::{BootTime, LedgerClock, SEND_TIMEOUT_US, Stamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ pub(crate) const DEGRADED_AFTER_US: u64 = 5_000_000;
 
 /// Creates a request with priority 5 and no tenants.
 pub(crate) fn request(tokens: u64) -> Request {
-    request_of(5, tokens, None, &[])
+    tenant_request(5, tokens, None, &[])
 }
 
 /// Creates a request with the given priority. `tenant` identifies it for fair queuing, and `tenants` are the limits
 /// that apply to it.
-pub(crate) fn request_of(
+pub(crate) fn tenant_request(
     priority: u8,
     tokens: u64,
     tenant: Option<Scope>,
@@ -50,7 +50,7 @@ pub(crate) fn request_of(
 }
 
 /// Creates pool limits that consist only of a token rate limit.
-pub(crate) fn tokens(limit: BucketLimit) -> PoolLimits {
+pub(crate) fn token_limits(limit: BucketLimit) -> PoolLimits {
     PoolLimits { tokens: Some(limit), ..PoolLimits::default() }
 }
 
@@ -60,17 +60,17 @@ struct Node {
     offset_us: u64,
     drift_ppm: i64,
     cut_off: bool,
-    last_contact: Option<Contact>,
+    last_contact: Option<NodeMessage>,
     last_reply: Option<Reply>,
 }
 
 impl Node {
-    fn boot(&self, now_us: u64) -> Boot {
+    fn boot_time(&self, now_us: u64) -> BootTime {
         let own = i128::from(now_us) * i128::from(1_000_000 + self.drift_ppm) / 1_000_000;
-        Boot(self.offset_us + u64::try_from(own).unwrap())
+        BootTime(self.offset_us + u64::try_from(own).unwrap())
     }
 
-    fn when(&self, boot: Boot) -> u64 {
+    fn true_time_us(&self, boot: BootTime) -> u64 {
         let own = i128::from(boot.0.saturating_sub(self.offset_us)) * 1_000_000;
         u64::try_from(own / i128::from(1_000_000 + self.drift_ppm)).unwrap() + 1
     }
@@ -105,10 +105,10 @@ impl Rig {
     }
 
     /// Creates a rig like `new`, for a cluster below level 3.
-    pub(crate) fn of_earlier_level(nodes: usize, limits: PoolLimits) -> Self {
+    pub(crate) fn with_earlier_level(nodes: usize, limits: PoolLimits) -> Self {
         let mut rig = Self::new(nodes, Rules::ALL, limits);
         rig.is_of_earlier_level = true;
-        (0..nodes).for_each(|node| rig.bring_up(node, "boot", 2));
+        (0..nodes).for_each(|node| rig.start_node(node, "boot", 2));
         rig
     }
 
@@ -122,7 +122,7 @@ impl Rig {
     pub(crate) fn with_config(clocks: &[(u64, i64)], rules: Rules, limits: PoolLimits, config: Config) -> Self {
         let nodes = clocks.iter().map(|&(offset_us, drift_ppm)| {
             let holder = LeaseHolder::new(rules);
-            let clock = LedgerClock::new(Stamp(0), Boot(offset_us), rules);
+            let clock = LedgerClock::new(Stamp(0), BootTime(offset_us), rules);
             Node { holder, clock, offset_us, drift_ppm, cut_off: false, last_contact: None, last_reply: None }
         });
         let mut rig = Self {
@@ -140,9 +140,9 @@ impl Rig {
             arrivals: Vec::new(),
             is_of_earlier_level: false,
         };
-        rig.lead(0);
+        rig.make_leader(0);
         rig.set_pool(limits);
-        (0..clocks.len()).for_each(|node| rig.bring_up(node, "boot", 1));
+        (0..clocks.len()).for_each(|node| rig.start_node(node, "boot", 1));
         rig
     }
 
@@ -152,7 +152,7 @@ impl Rig {
     }
 
     /// Advances time without running the nodes or sending any messages.
-    pub(crate) fn pass(&mut self, us: u64) {
+    pub(crate) fn advance_time(&mut self, us: u64) {
         self.now_us += us;
     }
 
@@ -162,37 +162,37 @@ impl Rig {
     }
 
     /// Updates every node with the pool's effective limits and provider backoff from the ledger.
-    pub(crate) fn learn_pools(&mut self) {
+    pub(crate) fn sync_pools(&mut self) {
         let pool = self.state.pools(self.state.stamp()).remove(0);
-        let index = self.state.at().index;
+        let index = self.state.last_applied().index;
         for node in &mut self.nodes {
             node.holder.set_pool(POOL, pool.terms);
             if pool.provider.is_resting {
-                node.holder.rest_pool(POOL, index);
+                node.holder.back_off_pool(POOL, index);
             }
         }
     }
 
     /// Starts a new process with empty state on a node.
-    pub(crate) fn bring_up(&mut self, node: usize, boot_id: &str, life: u64) {
+    pub(crate) fn start_node(&mut self, node: usize, boot_id: &str, life: u64) {
         let up = Op::NodeUp { node: NodeId(node as u64), boot_id: boot_id.into(), life };
         let outcomes = self.propose(vec![up]);
         let [Outcome::Up(incarnation)] = outcomes[..] else { panic!("not up: {outcomes:?}") };
         let limits = self.state.pools(Stamp(0))[0].common;
-        let now = self.boot(node);
+        let now = self.boot_time(node);
         let this = &mut self.nodes[node];
         this.holder = LeaseHolder::new(self.rules);
         if !self.is_of_earlier_level {
-            this.holder.hold_all_kinds();
+            this.holder.enable_all_kinds();
         }
-        this.holder.begin(now, DEGRADED_AFTER_US, self.config.clone());
+        this.holder.start(now, DEGRADED_AFTER_US, self.config.clone());
         this.holder.set_pool(POOL, limits);
         this.holder.node_up(NodeId(node as u64), incarnation, self.state.stamp());
         (this.last_contact, this.last_reply) = (None, None);
     }
 
     /// Divides `percent` of the pool into shares for all nodes, and lets the reachable nodes take their shares.
-    pub(crate) fn share_out(&mut self, percent: u8) {
+    pub(crate) fn assign_shares(&mut self, percent: u8) {
         self.set_mode(DegradedMode::FairShare, percent);
         for _ in 0..3 {
             for node in 0..self.nodes.len() {
@@ -200,7 +200,7 @@ impl Rig {
                     self.take_share(node);
                 }
             }
-            self.pass(1_000);
+            self.advance_time(1_000);
             self.exchange_all();
         }
     }
@@ -216,41 +216,41 @@ impl Rig {
     pub(crate) fn take_share(&mut self, node: usize) {
         let common = self.state.pools(Stamp(0))[0].common;
         let (limits, version) = self.state.share(POOL, NodeId(node as u64));
-        let now = self.boot(node);
+        let now = self.boot_time(node);
         let holder = &mut self.nodes[node].holder;
         holder.set_pool(POOL, common);
         if holder.prepare_share(now, POOL, limits) {
-            holder.set_share(now, POOL, limits, Boot(0));
-            holder.set_kept(version.map(|version| (POOL, version)).into_iter().collect());
+            holder.set_share(now, POOL, limits, BootTime(0));
+            holder.set_persisted_shares(version.map(|version| (POOL, version)).into_iter().collect());
         }
     }
 
     /// Has every reachable node donate its share's overflow to the other nodes.
-    pub(crate) fn give_overflow(&mut self) {
+    pub(crate) fn donate_overflow(&mut self) {
         let leader = &self.nodes[self.leader];
-        let shared = self.state.shared_pools(leader.clock.stamp(leader.boot(self.now_us)));
+        let shared = self.state.shared_pools(leader.clock.stamp(leader.boot_time(self.now_us)));
         for node in self.nodes.iter_mut().filter(|node| !node.cut_off) {
-            let now = node.boot(self.now_us);
-            shared.iter().for_each(|&(pool, is_short)| node.holder.give_overflow(now, pool, is_short));
+            let now = node.boot_time(self.now_us);
+            shared.iter().for_each(|&(pool, is_short)| node.holder.donate_overflow(now, pool, is_short));
         }
     }
 
     /// Makes `node` the leader in a new term.
-    pub(crate) fn lead(&mut self, node: usize) {
+    pub(crate) fn make_leader(&mut self, node: usize) {
         self.term += 1;
         self.leader = node;
-        let now = self.nodes[node].boot(self.now_us);
-        self.policy.begin_term(self.term, now);
+        let now = self.nodes[node].boot_time(self.now_us);
+        self.policy.start_term(self.term, now);
         self.nodes.iter_mut().for_each(|node| node.holder.resend_unanswered());
         self.propose(Vec::new());
     }
 
     /// Drops all messages to and from a node until `join` is called.
-    pub(crate) fn cut_off(&mut self, node: usize) {
+    pub(crate) fn disconnect(&mut self, node: usize) {
         self.nodes[node].cut_off = true;
     }
 
-    pub(crate) fn join(&mut self, node: usize) {
+    pub(crate) fn reconnect(&mut self, node: usize) {
         self.nodes[node].cut_off = false;
     }
 
@@ -259,43 +259,43 @@ impl Rig {
     }
 
     /// Returns the current time on a node's boot clock.
-    pub(crate) fn boot(&self, node: usize) -> Boot {
-        self.nodes[node].boot(self.now_us)
+    pub(crate) fn boot_time(&self, node: usize) -> BootTime {
+        self.nodes[node].boot_time(self.now_us)
     }
 
     /// Returns a node's next message, if one is due.
-    pub(crate) fn next_contact(&mut self, node: usize) -> Option<Contact> {
-        let now = self.boot(node);
-        self.nodes[node].holder.contact(now)
+    pub(crate) fn next_message(&mut self, node: usize) -> Option<NodeMessage> {
+        let now = self.boot_time(node);
+        self.nodes[node].holder.next_message(now)
     }
 
     /// Runs one leader round on the given messages, and returns the replies without delivering them.
-    pub(crate) fn replies_to(&mut self, contacts: Vec<Contact>) -> Vec<Reply> {
+    pub(crate) fn replies_to(&mut self, contacts: Vec<NodeMessage>) -> Vec<Reply> {
         let leader = &self.nodes[self.leader];
-        let now = leader.boot(self.now_us);
-        let stamp = leader.clock.stamp(leader.boot(self.now_us));
+        let now = leader.boot_time(self.now_us);
+        let stamp = leader.clock.stamp(leader.boot_time(self.now_us));
         let plan = self.policy.plan(now, stamp, &self.state, contacts);
         if plan.ops.is_empty() {
             return Vec::new();
         }
         let at = self.append(plan.ops.clone());
         let applied = self.state.apply(at, &self.log[self.log.len() - 1].1.clone());
-        self.assert_whole();
+        self.assert_invariants();
         self.policy.finish(&self.state, plan, &applied)
     }
 
     /// Delivers a reply to its node.
     pub(crate) fn deliver(&mut self, reply: &Reply) {
         let node = usize::try_from(reply.who.node.0).unwrap();
-        let now = self.boot(node);
-        let outcomes = self.nodes[node].holder.reply(now, reply);
+        let now = self.boot_time(node);
+        let outcomes = self.nodes[node].holder.handle_reply(now, reply);
         self.outcomes.extend(outcomes.into_iter().map(|(wait, outcome)| (node, wait, outcome)));
     }
 
     /// Sends a node's message if one is due, and delivers the leader's replies to all nodes. Each message is delivered
     /// twice, with an older message in between.
     pub(crate) fn exchange(&mut self, node: usize) -> bool {
-        let Some(contact) = self.next_contact(node) else { return false };
+        let Some(contact) = self.next_message(node) else { return false };
         if self.nodes[node].cut_off {
             return false;
         }
@@ -304,12 +304,12 @@ impl Rig {
         let mut contacts = vec![contact.clone()];
         contacts.extend(old);
         contacts.push(contact);
-        self.round(contacts);
+        self.run_round(contacts);
         true
     }
 
     /// Runs one leader round, and delivers the replies to the reachable nodes.
-    pub(crate) fn round(&mut self, contacts: Vec<Contact>) {
+    pub(crate) fn run_round(&mut self, contacts: Vec<NodeMessage>) {
         for reply in self.replies_to(contacts) {
             let node = usize::try_from(reply.who.node.0).unwrap();
             if self.nodes[node].cut_off {
@@ -338,7 +338,7 @@ impl Rig {
         self.exchange_all();
         while let Some(next) = self.next_due().filter(|&next| next <= end) {
             self.now_us = next.max(self.now_us + 1);
-            self.round(Vec::new());
+            self.run_round(Vec::new());
             self.exchange_all();
         }
         self.now_us = end;
@@ -347,23 +347,24 @@ impl Rig {
 
     fn next_due(&self) -> Option<u64> {
         let reached = self.nodes.iter().filter(|node| !node.cut_off);
-        let holders = reached.filter_map(|node| Some(node.when(node.holder.due(node.boot(self.now_us))?)));
+        let holders = reached
+            .filter_map(|node| Some(node.true_time_us(node.holder.next_message_due(node.boot_time(self.now_us))?)));
         let leader = &self.nodes[self.leader];
-        let wake = self.policy.wake(leader.boot(self.now_us), &leader.clock, &self.state);
-        holders.chain(wake.map(|boot| leader.when(boot))).min()
+        let wake = self.policy.next_wakeup(leader.boot_time(self.now_us), &leader.clock, &self.state);
+        holders.chain(wake.map(|boot| leader.true_time_us(boot))).min()
     }
 
     /// Submits a request to a node.
     pub(crate) fn admit(&mut self, node: usize, request: &Request) -> Decision {
-        let now = self.boot(node);
+        let now = self.boot_time(node);
         self.nodes[node].holder.admit(now, request)
     }
 
     /// Sends a request upstream, or returns its ticket to the holder if the send deadline has passed.
     pub(crate) fn send(&mut self, node: usize, ticket: Ticket, charged: u64) -> Option<Ticket> {
-        let now = self.boot(node);
-        if !self.nodes[node].holder.may_send(now, &ticket) {
-            self.nodes[node].holder.give_back(ticket);
+        let now = self.boot_time(node);
+        if !self.nodes[node].holder.can_send(now, &ticket) {
+            self.nodes[node].holder.release(ticket);
             return None;
         }
         self.arrivals.push((self.now_us, charged));
@@ -391,15 +392,15 @@ impl Rig {
             }
         }
         self.exchange_all();
-        let now = self.boot(node);
+        let now = self.boot_time(node);
         let served = self.nodes[node].holder.serve(now);
         self.outcomes.extend(served.into_iter().map(|(wait, outcome)| (node, wait, outcome)));
-        tickets.extend(self.granted(node));
+        tickets.extend(self.take_granted(node));
         tickets
     }
 
     /// Removes and returns the tickets that were granted to a node since the last call.
-    pub(crate) fn granted(&mut self, node: usize) -> Vec<Ticket> {
+    pub(crate) fn take_granted(&mut self, node: usize) -> Vec<Ticket> {
         let outcomes = std::mem::take(&mut self.outcomes);
         let (mine, others): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(|&(owner, ..)| owner == node);
         self.outcomes = others;
@@ -413,7 +414,7 @@ impl Rig {
     /// Gives a node a slice of half the burst size, by causing one miss for a request of a quarter of the burst size.
     pub(crate) fn take_slice(&mut self, node: usize, burst: u64) {
         assert_eq!(self.spend(node, 1, burst / 4), 1);
-        let (_, unspent, _) = self.holder(node).holds(POOL);
+        let (_, unspent, _) = self.holder(node).pool_holdings(POOL);
         assert_eq!(unspent, burst / 2, "the slice");
     }
 
@@ -424,7 +425,7 @@ impl Rig {
 
     /// Returns the number of tokens by which the worst interval exceeds B + R x (t + delta).
     pub(crate) fn excess(&self, limit: BucketLimit) -> u128 {
-        let delta = SEND_WITHIN_US + SEND_WITHIN_US / 1_000;
+        let delta = SEND_TIMEOUT_US + SEND_TIMEOUT_US / 1_000;
         let per = u128::from(limit.rate.per_us);
         let mut worst = 0;
         for (first, &(from, _)) in self.arrivals.iter().enumerate() {
@@ -443,38 +444,38 @@ impl Rig {
         let at = self.append(ops);
         let entry = self.log[self.log.len() - 1].1.clone();
         let applied = self.state.apply(at, &entry);
-        self.assert_whole();
+        self.assert_invariants();
         applied.outcomes
     }
 
     /// Asserts invariants L1 and L5, which must hold after every entry.
-    fn assert_whole(&self) {
-        assert_eq!(self.state.breach(), None);
+    fn assert_invariants(&self) {
+        assert_eq!(self.state.invariant_violation(), None);
     }
 
     /// Returns the digest that another node gets by replaying the log. By L9, it must match the rig's digest.
-    pub(crate) fn digest_of_replay(&self) -> Digest {
+    pub(crate) fn replay_digest(&self) -> Digest {
         let mut state = State::new(self.rules);
         self.log.iter().for_each(|(at, entry)| _ = state.apply(*at, entry));
         state.digest()
     }
 
     /// Returns the waits that ended in a rejection.
-    pub(crate) fn refused(&self) -> BTreeMap<(usize, WaitId), &WaitOutcome> {
+    pub(crate) fn rejections(&self) -> BTreeMap<(usize, WaitId), &WaitOutcome> {
         let refused = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Refused { .. }));
         refused.map(|(node, wait, outcome)| ((*node, *wait), outcome)).collect()
     }
 
     fn append(&mut self, ops: Vec<Op>) -> LogPos {
         let leader = &self.nodes[self.leader];
-        let stamp = leader.clock.stamp(leader.boot(self.now_us));
+        let stamp = leader.clock.stamp(leader.boot_time(self.now_us));
         let at = LogPos { term: self.term, index: self.log.len() as u64 + 1 };
         self.log.push((at, Entry { proposer_term: self.term, stamp, ops }));
         let now_us = self.now_us;
         let leader = self.leader;
         for (number, node) in self.nodes.iter_mut().enumerate() {
             if number != leader && !node.cut_off {
-                let now = node.boot(now_us);
+                let now = node.boot_time(now_us);
                 node.clock.observe(at.term, stamp, now);
             }
         }

@@ -1,7 +1,7 @@
 //! Scripted scenarios for sessions. Disabling any of the session rules lets an agent run exceed its budget.
 
-use super::rig::{Rig, request_of};
-use super::{BURST, LIMIT, SECOND, tokens};
+use super::rig::{Rig, tenant_request};
+use super::{BURST, LIMIT, SECOND, token_limits};
 use crate::entry::{Op, SessionStart};
 use crate::model::{QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
 use crate::rules::Rules;
@@ -19,10 +19,10 @@ struct Run {
 
 impl Run {
     fn new(rules: Rules) -> Self {
-        let quotas = Quotas::default().with(QuotaWindow::Total.money(), Some(QuotaLimit::hard(BUDGET)));
+        let quotas = Quotas::default().with(QuotaWindow::Total.budget(), Some(QuotaLimit::hard(BUDGET)));
         let scope = Scope::session([7; 16], [0x80; 8]);
         let session = TenantLimits { quotas, ..TenantLimits::unlimited(scope, 1) };
-        let mut rig = Rig::new(3, rules, tokens(LIMIT));
+        let mut rig = Rig::new(3, rules, token_limits(LIMIT));
         let start = SessionStart { per_day: 1, ..SessionStart::default() };
         rig.propose(vec![
             Op::RollDay { day: 1 },
@@ -34,7 +34,7 @@ impl Run {
 
     /// Submits a request to a node, and sends it if it is admitted.
     fn call(&mut self, node: usize) -> Option<crate::holder::Ticket> {
-        let mut request = request_of(5, BURST / 100, None, &[self.session]);
+        let mut request = tenant_request(5, BURST / 100, None, &[self.session]);
         request.spend.cost_nano_usd = COST;
         let ticket = self.rig.admit_copies(node, 1, &request).pop()?;
         let sent = self.rig.send(node, ticket, BURST / 100)?;
@@ -54,7 +54,7 @@ fn check(letter: char, schedule: impl Fn(&mut Run)) {
     let spent = |rules| {
         let mut run = Run::new(rules);
         schedule(&mut run);
-        assert_eq!(run.rig.state.digest(), run.rig.digest_of_replay());
+        assert_eq!(run.rig.state.digest(), run.rig.replay_digest());
         run.spent
     };
     assert_eq!(spent(Rules::ALL), COST, "with every rule on, one request fits the budget, and goes");
@@ -74,7 +74,7 @@ fn with_rule_n_off_the_budget_spent_by_a_lost_process_is_spent_again() {
     check('n', |run| {
         let lost = run.call(1);
         assert!(lost.is_some());
-        run.rig.bring_up(1, "another boot", 2);
+        run.rig.start_node(1, "another boot", 2);
         run.call(1);
     });
 }

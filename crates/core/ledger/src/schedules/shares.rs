@@ -1,7 +1,7 @@
 //! Scripted scenarios for shares. Disabling any of the share rules lets traffic exceed the limit.
 
 use super::rig::Rig;
-use super::{BURST, HOLDER, LIMIT, SECOND, SPENDER, check, tokens};
+use super::{BURST, HOLDER, LIMIT, SECOND, SPENDER, check, token_limits};
 use crate::model::DegradedMode;
 use crate::rules::Rules;
 use crate::time::LEASE_US;
@@ -11,10 +11,10 @@ const PERCENT: u8 = 99;
 const SHARE: u64 = BURST * 99 / 100 / 3;
 
 /// Creates three nodes whose shares are full.
-fn shared(rules: Rules) -> Rig {
-    let mut rig = Rig::new(3, rules, tokens(LIMIT));
-    rig.lead(2);
-    rig.share_out(PERCENT);
+fn rig_with_shares(rules: Rules) -> Rig {
+    let mut rig = Rig::new(3, rules, token_limits(LIMIT));
+    rig.make_leader(2);
+    rig.assign_shares(PERCENT);
     rig.run(4 * SECOND);
     rig
 }
@@ -27,7 +27,7 @@ fn spend_all(rig: &mut Rig) {
 #[test]
 fn with_rule_h_off_capacity_assigned_to_shares_is_granted_twice() {
     check('h', |rules| {
-        let mut rig = shared(rules);
+        let mut rig = rig_with_shares(rules);
         spend_all(&mut rig);
         rig
     });
@@ -36,9 +36,9 @@ fn with_rule_h_off_capacity_assigned_to_shares_is_granted_twice() {
 #[test]
 fn with_rule_i_off_the_share_of_an_uninformed_owner_is_granted_to_others() {
     check('i', |rules| {
-        let mut rig = shared(rules);
-        rig.cut_off(HOLDER);
-        rig.share_out(0);
+        let mut rig = rig_with_shares(rules);
+        rig.disconnect(HOLDER);
+        rig.assign_shares(0);
         rig.run(LEASE_US + 5 * SECOND);
         rig.spend(SPENDER, 400, 20);
         rig.spend(HOLDER, 400, 20);
@@ -49,9 +49,9 @@ fn with_rule_i_off_the_share_of_an_uninformed_owner_is_granted_to_others() {
 #[test]
 fn with_rule_j_off_a_restarted_process_spends_its_share_again() {
     check('j', |rules| {
-        let mut rig = shared(rules);
+        let mut rig = rig_with_shares(rules);
         spend_all(&mut rig);
-        rig.bring_up(HOLDER, "boot", 2);
+        rig.start_node(HOLDER, "boot", 2);
         rig.take_share(HOLDER);
         rig.spend(HOLDER, 400, 20);
         rig
@@ -60,9 +60,9 @@ fn with_rule_j_off_a_restarted_process_spends_its_share_again() {
 
 #[test]
 fn a_permanently_partitioned_node_serves_only_its_share_and_the_others_the_rest() {
-    let mut rig = shared(Rules::ALL);
-    rig.cut_off(HOLDER);
-    rig.pass(LEASE_US + 10 * SECOND);
+    let mut rig = rig_with_shares(Rules::ALL);
+    rig.disconnect(HOLDER);
+    rig.advance_time(LEASE_US + 10 * SECOND);
     let from = rig.elapsed_us();
     let mut alone = 0;
     let mut others = 0;
@@ -80,9 +80,9 @@ fn a_permanently_partitioned_node_serves_only_its_share_and_the_others_the_rest(
 
 #[test]
 fn capacity_returns_to_the_pool_once_every_owner_releases_its_share() {
-    let mut rig = shared(Rules::ALL);
-    rig.share_out(0);
-    assert_eq!(rig.state.pools(rig.state.stamp())[0].common, tokens(LIMIT));
+    let mut rig = rig_with_shares(Rules::ALL);
+    rig.assign_shares(0);
+    assert_eq!(rig.state.pools(rig.state.stamp())[0].common, token_limits(LIMIT));
     rig.set_mode(DegradedMode::FailClosed, 0);
     rig.run(4 * SECOND);
     rig.spend(SPENDER, 400, 20);
@@ -92,13 +92,13 @@ fn capacity_returns_to_the_pool_once_every_owner_releases_its_share() {
 
 /// Overloads one node for ten seconds, and returns the traffic served as a percentage of what the limit allows.
 fn served_at_one_node(percent: u8, others_want: usize) -> u64 {
-    let mut rig = Rig::new(3, Rules::ALL, tokens(LIMIT));
-    rig.lead(2);
-    rig.share_out(percent);
+    let mut rig = Rig::new(3, Rules::ALL, token_limits(LIMIT));
+    rig.make_leader(2);
+    rig.assign_shares(percent);
     rig.run(4 * SECOND);
     let mut served = 0;
     for look in 0..220 {
-        rig.give_overflow();
+        rig.donate_overflow();
         // The initial burst is not counted.
         let tokens = (rig.spend(HOLDER, 20, 20) + rig.spend(SPENDER, others_want, 20)) as u64 * 20;
         served += if look < 20 { 0 } else { tokens };

@@ -22,7 +22,7 @@ pub struct Bucket {
     pub(crate) at: Stamp,
     /// The fractional refill, which is the remainder of `rate.units * microseconds` divided by `rate.per_us`.
     pub(crate) remainder: u64,
-    pub(crate) books: Books,
+    pub(crate) books: BucketTotals,
     pub(crate) headroom: Headroom,
     /// The current position for recording headroom and identifying refunds. Pools use the slot of ledger time, and
     /// tenants use the reservation count.
@@ -33,7 +33,7 @@ pub struct Bucket {
 ///
 /// The equation is `initial + minted + debt = level + outstanding + spent + burned + overflowed + trimmed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Books {
+pub(crate) struct BucketTotals {
     pub(crate) initial: u128,
     pub(crate) minted: u128,
     pub(crate) spent: u128,
@@ -45,7 +45,7 @@ pub(crate) struct Books {
 impl Bucket {
     /// Creates a full bucket that keeps at most `slots` headroom minima.
     pub(crate) fn new(limit: BucketLimit, now: Stamp, slots: usize) -> Self {
-        let books = Books { initial: u128::from(limit.burst), ..Books::default() };
+        let books = BucketTotals { initial: u128::from(limit.burst), ..BucketTotals::default() };
         Self {
             limit,
             level: limit.burst,
@@ -61,14 +61,14 @@ impl Bucket {
 
     /// Creates an empty bucket.
     pub(crate) fn empty(limit: BucketLimit, now: Stamp, slots: usize) -> Self {
-        Self { level: 0, books: Books::default(), ..Self::new(limit, now, slots) }
+        Self { level: 0, books: BucketTotals::default(), ..Self::new(limit, now, slots) }
     }
 
     /// Creates a full bucket that accepts no refunds from before `mark`, because earlier reservations did not take
     /// units from this bucket.
     pub(crate) fn new_since(mark: u64, limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         let mut bucket = Self { mark, ..Self::new(limit, now, slots) };
-        bucket.note();
+        bucket.record_headroom();
         bucket
     }
 
@@ -86,27 +86,27 @@ impl Bucket {
         self.debt -= paid;
         // Repaying debt is not recorded as spending, because the units were already counted when the debt was incurred.
         let left = minted - paid;
-        let filled = left.min(self.room(rules));
+        let filled = left.min(self.free_space(rules));
         self.level += filled;
         self.books.overflowed += u128::from(left - filled);
-        if self.debt == 0 && self.room(rules) == 0 {
+        if self.debt == 0 && self.free_space(rules) == 0 {
             self.remainder = 0;
         }
-        self.note();
+        self.record_headroom();
     }
 
     /// Returns the level that the bucket will have at `now` if it only refills.
     pub(crate) fn level_at(&self, now: Stamp) -> u64 {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         let left = minted - minted.min(self.debt);
-        self.level + left.min(self.room(Rules::ALL))
+        self.level + left.min(self.free_space(Rules::ALL))
     }
 
     /// Returns the total units that have overflowed by `now`, and the time at which the last whole unit was minted.
-    pub(crate) fn lost_by(&self, now: Stamp) -> (u128, Stamp) {
+    pub(crate) fn overflow_at(&self, now: Stamp) -> (u128, Stamp) {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         let left = minted - minted.min(self.debt);
-        let lost = left - left.min(self.room(Rules::ALL));
+        let lost = left - left.min(self.free_space(Rules::ALL));
         let took = (u128::from(minted) * u128::from(self.limit.rate.per_us)).saturating_sub(u128::from(self.remainder));
         let took_us = took.div_ceil(u128::from(self.limit.rate.units.max(1)));
         let until = self.at.0.saturating_add(u64::try_from(took_us).unwrap_or(u64::MAX));
@@ -121,16 +121,16 @@ impl Bucket {
 
     /// Returns the time at which refill alone will allow a single request of `wanted` units, or `None` if it never
     /// will.
-    pub(crate) fn has(&self, wanted: u64, rules: Rules) -> Option<Stamp> {
+    pub(crate) fn admission_time(&self, wanted: u64, rules: Rules) -> Option<Stamp> {
         match rules.large_requests_go && wanted > self.limit.burst && wanted <= self.limit.request_max() {
             // The bucket cannot become full while nodes hold leased units.
-            true => self.reaches(self.limit.burst).filter(|_| self.outstanding == 0),
-            false => self.reaches(wanted),
+            true => self.refill_time(self.limit.burst).filter(|_| self.outstanding == 0),
+            false => self.refill_time(wanted),
         }
     }
 
     /// Returns the time at which refill alone will raise the level to `wanted`, or `None` if it never will.
-    pub(crate) fn reaches(&self, wanted: u64) -> Option<Stamp> {
+    pub(crate) fn refill_time(&self, wanted: u64) -> Option<Stamp> {
         let missing = (u128::from(wanted) + u128::from(self.debt)).saturating_sub(u128::from(self.level));
         if missing == 0 {
             return Some(self.at);
@@ -153,7 +153,7 @@ impl Bucket {
     ///
     /// A request that is larger than the burst size takes an entire full bucket and leaves the excess as debt (rule t).
     /// Later requests wait until the debt is repaid.
-    pub(crate) fn lets_through(&self, units: u64, rules: Rules) -> bool {
+    pub(crate) fn can_admit(&self, units: u64, rules: Rules) -> bool {
         let is_large = self.limit.admits_above_burst(units, rules);
         self.covers(units) || is_large && self.outstanding == 0 && self.debt == 0 && self.level >= self.limit.burst
     }
@@ -172,7 +172,7 @@ impl Bucket {
 
     /// Leases units, which lowers the level although the units still occupy the bucket. Any shortfall becomes debt.
     pub(crate) fn lease(&mut self, units: u64) {
-        debug_assert!(self.lets_through(units, Rules { request_size_is_capped: false, ..Rules::ALL }));
+        debug_assert!(self.can_admit(units, Rules { request_size_is_capped: false, ..Rules::ALL }));
         let taken = units.min(self.level);
         self.level -= taken;
         self.debt += units - taken;
@@ -184,28 +184,28 @@ impl Bucket {
         debug_assert!(self.outstanding >= units);
         self.outstanding -= units;
         self.books.spent += u128::from(units);
-        self.note();
+        self.record_headroom();
     }
 
     /// Returns leased, unspent units to the bucket.
-    pub(crate) fn give_back(&mut self, units: u64) {
+    pub(crate) fn release(&mut self, units: u64) {
         debug_assert!(self.outstanding >= units);
         self.outstanding -= units;
         self.add(units);
         self.trim();
-        self.note();
+        self.record_headroom();
     }
 
     /// Burns units whose lease has expired (rule d).
     pub(crate) fn burn(&mut self, units: u64, rules: Rules) {
         debug_assert!(self.outstanding >= units);
         if !rules.expired_units_burn {
-            self.give_back(units);
+            self.release(units);
             return;
         }
         self.outstanding -= units;
         self.books.burned += u128::from(units);
-        self.note();
+        self.record_headroom();
     }
 
     /// Charges usage in excess of a request's reservation. The units are taken from the level, and any shortfall
@@ -215,7 +215,7 @@ impl Bucket {
         self.level -= taken;
         self.debt += units - taken;
         self.books.spent += u128::from(units);
-        self.note();
+        self.record_headroom();
     }
 
     /// Refunds the unused units of a reservation made at `mark`, and returns the number of units credited.
@@ -232,7 +232,7 @@ impl Bucket {
         self.headroom.lower(mark, counted);
         self.books.spent -= u128::from(counted);
         self.add(counted);
-        self.note();
+        self.record_headroom();
         counted
     }
 
@@ -241,7 +241,7 @@ impl Bucket {
         self.remainder = 0;
         self.limit = limit;
         self.trim();
-        self.note();
+        self.record_headroom();
     }
 
     /// Lowers the level to at most `left`, because another client has used part of the same limit.
@@ -249,7 +249,7 @@ impl Bucket {
         let taken = self.level.saturating_sub(left);
         self.level -= taken;
         self.books.trimmed += u128::from(taken);
-        self.note();
+        self.record_headroom();
     }
 
     /// Returns whether the bucket will be equivalent to a new, full bucket at `now`.
@@ -258,7 +258,7 @@ impl Bucket {
     }
 
     /// Returns a description of the bucket's violation of L1 or L5, if there is one.
-    pub(crate) fn breach(&self, rules: Rules) -> Option<&'static str> {
+    pub(crate) fn invariant_violation(&self, rules: Rules) -> Option<&'static str> {
         let held = u128::from(self.level) + u128::from(self.outstanding);
         if rules == Rules::ALL && held > u128::from(self.limit.burst.max(self.outstanding)) {
             return Some("L1: available and leased units exceed the burst");
@@ -280,7 +280,7 @@ impl Bucket {
         (minted, remainder)
     }
 
-    fn room(&self, rules: Rules) -> u64 {
+    fn free_space(&self, rules: Rules) -> u64 {
         let occupied = if rules.leased_units_occupy { self.level + self.outstanding } else { self.level };
         self.limit.burst.saturating_sub(occupied)
     }
@@ -305,7 +305,7 @@ impl Bucket {
         self.books.trimmed += u128::from(excess);
     }
 
-    fn note(&mut self) {
-        self.headroom.note(self.mark, self.headroom_now());
+    fn record_headroom(&mut self) {
+        self.headroom.record(self.mark, self.headroom_now());
     }
 }

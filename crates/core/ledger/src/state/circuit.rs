@@ -85,13 +85,13 @@ impl Circuit {
         Some(self.probe.map_or(opens, |probe| opens.max(probe.ends_by)))
     }
 
-    fn is_at_rest(&self) -> bool {
+    fn is_idle(&self) -> bool {
         self.phase == Phase::Closed && self.failures == 0 && self.probe.is_none()
     }
 
     /// Counts the results of requests other than probes. Results are ignored while the circuit is open, because those
     /// requests started before it opened.
-    fn count(&mut self, results: CallResults, now: Stamp) {
+    fn record_results(&mut self, results: CallResults, now: Stamp) {
         if self.phase != Phase::Closed {
             return;
         }
@@ -117,7 +117,7 @@ impl Circuit {
                 self.phase = Phase::Closed;
             }
             (true, CallResults { answered: false, failures: 0 }) => {}
-            (false, _) => self.count(results, now),
+            (false, _) => self.record_results(results, now),
         }
     }
 }
@@ -153,7 +153,7 @@ impl State {
             (_, Some(_)) => {}
             (_, None) => {
                 circuit.limits = limits;
-                circuit.count(results, now);
+                circuit.record_results(results, now);
             }
         })
     }
@@ -185,7 +185,7 @@ impl State {
     }
 
     /// Ends the probes of a dead process whose connections are known to be closed.
-    pub(crate) fn lose_probes(&mut self, node: NodeId, incarnation: Incarnation) {
+    pub(crate) fn abandon_probes(&mut self, node: NodeId, incarnation: Incarnation) {
         let of_it = |circuit: &Circuit| {
             circuit.probe.is_some_and(|probe| (probe.id.node, probe.id.incarnation) == (node, incarnation))
         };
@@ -201,7 +201,7 @@ impl State {
         let known = self.circuits.rows.get(target);
         let mut circuit = known.cloned().unwrap_or_else(at_rest);
         change(&mut circuit);
-        let row = (!circuit.is_at_rest()).then_some(circuit);
+        let row = (!circuit.is_idle()).then_some(circuit);
         if row.as_ref() == known {
             return Outcome::Nothing;
         }

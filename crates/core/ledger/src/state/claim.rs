@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 pub const CLAIMS_MAX: usize = 1_000_000;
 
 /// The number of expired claims to remove with each new claim, so that expired claims never need to be removed in bulk.
-const DROPPED_AT_ONCE: usize = 4;
+const PRUNE_BATCH_SIZE: usize = 4;
 
 /// A request's claim on an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ impl IdempotencyClaims {
     }
 
     /// Removes up to `most` expired claims.
-    fn drop_ended(&mut self, now: Stamp, most: usize) {
+    fn drop_expired(&mut self, now: Stamp, most: usize) {
         for _ in 0..most {
             let Some(&(_, key)) = self.ends.first().filter(|(until, _)| *until <= now) else { return };
             self.remove(&key);
@@ -60,7 +60,7 @@ impl IdempotencyClaims {
 
 impl State {
     /// Returns the claim on a key, if there is a claim that has not expired at `now`.
-    pub fn claim_of(&self, key: &[u8; 16], now: Stamp) -> Option<IdempotencyClaim> {
+    pub fn active_claim(&self, key: &[u8; 16], now: Stamp) -> Option<IdempotencyClaim> {
         self.claims.rows.get(key).copied().filter(|claim| claim.until > now)
     }
 
@@ -72,8 +72,8 @@ impl State {
     /// Claims a key. The first request to claim the key owns it until the claim expires.
     pub(crate) fn claim(&mut self, key: [u8; 16], claim: IdempotencyClaim) -> Outcome {
         let now = self.stamp;
-        self.claims.drop_ended(now, DROPPED_AT_ONCE);
-        if let Some(standing) = self.claim_of(&key, now) {
+        self.claims.drop_expired(now, PRUNE_BATCH_SIZE);
+        if let Some(standing) = self.active_claim(&key, now) {
             // A duplicate message succeeds without creating a second claim.
             return if standing.request == claim.request { Outcome::Done } else { Outcome::Nothing };
         }
@@ -85,7 +85,7 @@ impl State {
     }
 
     /// Releases a request's claim because it produced no result to keep, so that another request can claim the key.
-    pub(crate) fn release(&mut self, key: [u8; 16], request: [u8; 16]) -> Outcome {
+    pub(crate) fn release_claim(&mut self, key: [u8; 16], request: [u8; 16]) -> Outcome {
         if self.claims.rows.get(&key).is_none_or(|claim| claim.request != request) {
             return Outcome::Nothing;
         }
@@ -95,6 +95,6 @@ impl State {
 
     /// Removes all expired claims.
     pub(crate) fn drop_claims(&mut self) {
-        self.claims.drop_ended(self.stamp, usize::MAX);
+        self.claims.drop_expired(self.stamp, usize::MAX);
     }
 }

@@ -4,7 +4,7 @@
 //! of a digest therefore depends on the rows modified since the last digest, and not on the size of the ledger. The
 //! hash processes a row's serde values as 64-bit words, so it is the same in every build.
 
-use super::form::LATER;
+use super::form::LATER_FIELD_TAG;
 use super::{State, TimeRules};
 use crate::model::{FirewallRules, ModelList};
 use serde::Serialize;
@@ -12,7 +12,7 @@ use serde::ser::{self, Impossible};
 use std::fmt;
 
 /// An odd multiplier with evenly distributed bits. Source: the 128-bit PCG multiplier, M. O'Neill, 2014.
-const SPREAD: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
+const MULTIPLIER: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
 
 /// A digest of the whole ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,18 +56,18 @@ impl State {
 
     /// Returns the digest and caches the row hashes, so that the next digest hashes only the rows modified after this
     /// call.
-    pub fn settle(&mut self) -> Digest {
-        self.pools.settle();
-        self.names.settle();
-        self.nodes.settle();
-        self.tenants.settle();
-        self.charged.settle();
-        self.revoked.rows.settle();
-        self.circuits.rows.settle();
-        self.claims.rows.settle();
-        self.ended_sessions.settle();
-        self.replicas.sets.settle();
-        self.replicas.placed.settle();
+    pub fn cache_digest(&mut self) -> Digest {
+        self.pools.cache_hashes();
+        self.names.cache_hashes();
+        self.nodes.cache_hashes();
+        self.tenants.cache_hashes();
+        self.charged.cache_hashes();
+        self.revoked.rows.cache_hashes();
+        self.circuits.rows.cache_hashes();
+        self.claims.rows.cache_hashes();
+        self.ended_sessions.cache_hashes();
+        self.replicas.sets.cache_hashes();
+        self.replicas.placed.cache_hashes();
         self.digest()
     }
 
@@ -88,14 +88,14 @@ impl State {
 }
 
 pub(super) fn hash<K: Serialize + ?Sized, V: Serialize>(table: u8, key: &K, row: &V) -> u128 {
-    let mut hasher = Hasher { sum: SPREAD, field: "" };
-    hasher.word(u64::from(table));
+    let mut hasher = Hasher { sum: MULTIPLIER, field: "" };
+    hasher.write_word(u64::from(table));
     // The hasher never fails on supported types, and the ledger's rows contain only supported types.
     let fed = key.serialize(&mut hasher).and_then(|()| row.serialize(&mut hasher));
     debug_assert!(fed.is_ok(), "a row holds a value without a canonical form");
     // Two extra rounds diffuse the last word as thoroughly as the first.
-    hasher.word(0);
-    hasher.word(0);
+    hasher.write_word(0);
+    hasher.write_word(0);
     hasher.sum
 }
 
@@ -108,28 +108,28 @@ struct Hasher {
 impl Hasher {
     /// Mixes one word into the hash. Each step is invertible, so two rows that differ in one word never have the same
     /// hash.
-    fn word(&mut self, word: u64) {
-        let mixed = (self.sum ^ u128::from(word)).wrapping_mul(SPREAD);
+    fn write_word(&mut self, word: u64) {
+        let mixed = (self.sum ^ u128::from(word)).wrapping_mul(MULTIPLIER);
         self.sum = mixed ^ (mixed >> 64);
     }
 
-    fn wide(&mut self, word: u128) {
-        self.word(word as u64);
-        self.word((word >> 64) as u64);
+    fn write_u128(&mut self, word: u128) {
+        self.write_word(word as u64);
+        self.write_word((word >> 64) as u64);
     }
 
-    fn length(&mut self, length: Option<usize>) -> Result<(), Unsupported> {
-        let length = length.ok_or_else(|| Unsupported("a sequence of unknown length".to_owned()))?;
-        self.word(length as u64);
+    fn write_length(&mut self, length: Option<usize>) -> Result<(), UnsupportedValue> {
+        let length = length.ok_or_else(|| UnsupportedValue("a sequence of unknown length".to_owned()))?;
+        self.write_word(length as u64);
         Ok(())
     }
 
     /// Hashes bytes as zero-padded words. The caller hashes the length first, so the padding is unambiguous.
-    fn bytes(&mut self, bytes: &[u8]) {
+    fn write_bytes(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
             word[..chunk.len()].copy_from_slice(chunk);
-            self.word(u64::from_le_bytes(word));
+            self.write_word(u64::from_le_bytes(word));
         }
     }
 }
@@ -137,98 +137,98 @@ impl Hasher {
 /// The error for a value that has no canonical form.
 #[derive(Debug, thiserror::Error)]
 #[error("no canonical form: {0}")]
-struct Unsupported(String);
+struct UnsupportedValue(String);
 
-impl ser::Error for Unsupported {
+impl ser::Error for UnsupportedValue {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Self(message.to_string())
     }
 }
 
-type Fed = Result<(), Unsupported>;
+type HashResult = Result<(), UnsupportedValue>;
 
 impl<'h> ser::Serializer for &'h mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
+    type Error = UnsupportedValue;
     type SerializeSeq = &'h mut Hasher;
     type SerializeTuple = &'h mut Hasher;
     type SerializeTupleStruct = &'h mut Hasher;
     type SerializeTupleVariant = &'h mut Hasher;
     type SerializeMap = &'h mut Hasher;
     type SerializeStruct = &'h mut Hasher;
-    type SerializeStructVariant = Impossible<(), Unsupported>;
+    type SerializeStructVariant = Impossible<(), UnsupportedValue>;
 
-    fn serialize_bool(self, v: bool) -> Fed {
+    fn serialize_bool(self, v: bool) -> HashResult {
         self.serialize_u64(u64::from(v))
     }
-    fn serialize_i8(self, v: i8) -> Fed {
+    fn serialize_i8(self, v: i8) -> HashResult {
         self.serialize_i64(i64::from(v))
     }
-    fn serialize_i16(self, v: i16) -> Fed {
+    fn serialize_i16(self, v: i16) -> HashResult {
         self.serialize_i64(i64::from(v))
     }
-    fn serialize_i32(self, v: i32) -> Fed {
+    fn serialize_i32(self, v: i32) -> HashResult {
         self.serialize_i64(i64::from(v))
     }
-    fn serialize_i64(self, v: i64) -> Fed {
-        self.word(v.cast_unsigned());
+    fn serialize_i64(self, v: i64) -> HashResult {
+        self.write_word(v.cast_unsigned());
         Ok(())
     }
-    fn serialize_u8(self, v: u8) -> Fed {
+    fn serialize_u8(self, v: u8) -> HashResult {
         self.serialize_u64(u64::from(v))
     }
-    fn serialize_u16(self, v: u16) -> Fed {
+    fn serialize_u16(self, v: u16) -> HashResult {
         self.serialize_u64(u64::from(v))
     }
-    fn serialize_u32(self, v: u32) -> Fed {
+    fn serialize_u32(self, v: u32) -> HashResult {
         self.serialize_u64(u64::from(v))
     }
-    fn serialize_u64(self, v: u64) -> Fed {
-        self.word(v);
+    fn serialize_u64(self, v: u64) -> HashResult {
+        self.write_word(v);
         Ok(())
     }
-    fn serialize_u128(self, v: u128) -> Fed {
-        self.wide(v);
+    fn serialize_u128(self, v: u128) -> HashResult {
+        self.write_u128(v);
         Ok(())
     }
     // serde requires these two methods. They return an error because the ledger contains no floats.
-    fn serialize_f32(self, _: f32) -> Fed {
-        Err(Unsupported("a float".to_owned()))
+    fn serialize_f32(self, _: f32) -> HashResult {
+        Err(UnsupportedValue("a float".to_owned()))
     }
-    fn serialize_f64(self, _: f64) -> Fed {
-        Err(Unsupported("a float".to_owned()))
+    fn serialize_f64(self, _: f64) -> HashResult {
+        Err(UnsupportedValue("a float".to_owned()))
     }
-    fn serialize_char(self, v: char) -> Fed {
+    fn serialize_char(self, v: char) -> HashResult {
         self.serialize_u32(u32::from(v))
     }
-    fn serialize_str(self, v: &str) -> Fed {
+    fn serialize_str(self, v: &str) -> HashResult {
         self.serialize_bytes(v.as_bytes())
     }
-    fn serialize_bytes(self, v: &[u8]) -> Fed {
-        self.length(Some(v.len()))?;
-        self.bytes(v);
+    fn serialize_bytes(self, v: &[u8]) -> HashResult {
+        self.write_length(Some(v.len()))?;
+        self.write_bytes(v);
         Ok(())
     }
-    fn serialize_none(self) -> Fed {
+    fn serialize_none(self) -> HashResult {
         self.serialize_u64(0)
     }
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Fed {
-        self.word(1);
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> HashResult {
+        self.write_word(1);
         value.serialize(self)
     }
-    fn serialize_unit(self) -> Fed {
+    fn serialize_unit(self) -> HashResult {
         Ok(())
     }
-    fn serialize_unit_struct(self, _: &'static str) -> Fed {
+    fn serialize_unit_struct(self, _: &'static str) -> HashResult {
         Ok(())
     }
-    fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Fed {
+    fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> HashResult {
         self.serialize_u32(index)
     }
     /// Hashes a field from a later form together with its name, because such fields are omitted at their default
     /// values.
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Fed {
-        if name == LATER {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> HashResult {
+        if name == LATER_FIELD_TAG {
             let field = self.field;
             field.serialize(&mut *self)?;
         }
@@ -240,18 +240,18 @@ impl<'h> ser::Serializer for &'h mut Hasher {
         index: u32,
         _: &'static str,
         value: &T,
-    ) -> Fed {
-        self.word(u64::from(index));
+    ) -> HashResult {
+        self.write_word(u64::from(index));
         value.serialize(self)
     }
-    fn serialize_seq(self, length: Option<usize>) -> Result<Self, Unsupported> {
-        self.length(length)?;
+    fn serialize_seq(self, length: Option<usize>) -> Result<Self, UnsupportedValue> {
+        self.write_length(length)?;
         Ok(self)
     }
-    fn serialize_tuple(self, _: usize) -> Result<Self, Unsupported> {
+    fn serialize_tuple(self, _: usize) -> Result<Self, UnsupportedValue> {
         Ok(self)
     }
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, Unsupported> {
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, UnsupportedValue> {
         Ok(self)
     }
     fn serialize_tuple_variant(
@@ -260,15 +260,15 @@ impl<'h> ser::Serializer for &'h mut Hasher {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self, Unsupported> {
-        self.word(u64::from(index));
+    ) -> Result<Self, UnsupportedValue> {
+        self.write_word(u64::from(index));
         Ok(self)
     }
-    fn serialize_map(self, length: Option<usize>) -> Result<Self, Unsupported> {
-        self.length(length)?;
+    fn serialize_map(self, length: Option<usize>) -> Result<Self, UnsupportedValue> {
+        self.write_length(length)?;
         Ok(self)
     }
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Unsupported> {
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, UnsupportedValue> {
         Ok(self)
     }
     fn serialize_struct_variant(
@@ -277,77 +277,77 @@ impl<'h> ser::Serializer for &'h mut Hasher {
         _: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self::SerializeStructVariant, Unsupported> {
-        Err(Unsupported("a struct variant".to_owned()))
+    ) -> Result<Self::SerializeStructVariant, UnsupportedValue> {
+        Err(UnsupportedValue("a struct variant".to_owned()))
     }
 }
 
 impl ser::SerializeSeq for &mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
-    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Fed {
+    type Error = UnsupportedValue;
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> HashResult {
         value.serialize(&mut **self)
     }
-    fn end(self) -> Fed {
+    fn end(self) -> HashResult {
         Ok(())
     }
 }
 
 impl ser::SerializeTuple for &mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
-    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Fed {
+    type Error = UnsupportedValue;
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> HashResult {
         value.serialize(&mut **self)
     }
-    fn end(self) -> Fed {
+    fn end(self) -> HashResult {
         Ok(())
     }
 }
 
 impl ser::SerializeTupleStruct for &mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Fed {
+    type Error = UnsupportedValue;
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> HashResult {
         value.serialize(&mut **self)
     }
-    fn end(self) -> Fed {
+    fn end(self) -> HashResult {
         Ok(())
     }
 }
 
 impl ser::SerializeTupleVariant for &mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Fed {
+    type Error = UnsupportedValue;
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> HashResult {
         value.serialize(&mut **self)
     }
-    fn end(self) -> Fed {
+    fn end(self) -> HashResult {
         Ok(())
     }
 }
 
 impl ser::SerializeMap for &mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Fed {
+    type Error = UnsupportedValue;
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> HashResult {
         key.serialize(&mut **self)
     }
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Fed {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> HashResult {
         value.serialize(&mut **self)
     }
-    fn end(self) -> Fed {
+    fn end(self) -> HashResult {
         Ok(())
     }
 }
 
 impl ser::SerializeStruct for &mut Hasher {
     type Ok = ();
-    type Error = Unsupported;
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Fed {
+    type Error = UnsupportedValue;
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> HashResult {
         self.field = name;
         value.serialize(&mut **self)
     }
-    fn end(self) -> Fed {
+    fn end(self) -> HashResult {
         Ok(())
     }
 }

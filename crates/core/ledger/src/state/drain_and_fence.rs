@@ -56,9 +56,9 @@ impl State {
             fenced: true,
             ..NodeRow::new(incarnation, old.boot_id.clone(), old.life, old.renewed)
         };
-        row.losses = self.lose(node, old, true);
+        row.losses = self.settle_dead_process(node, old, true);
         self.nodes.insert(node, row);
-        for id in self.pools.shared().map(|(id, _)| id).collect::<Vec<_>>() {
+        for id in self.pools.shared_pools().map(|(id, _)| id).collect::<Vec<_>>() {
             self.pools.get_mut(&id).into_iter().for_each(|pool| _ = pool.sharing.shares.remove(&node));
         }
         self.reshare();
@@ -82,10 +82,10 @@ impl State {
     }
 
     fn holds_anything(&self, node: NodeId, row: &NodeRow) -> bool {
-        let runs = |pool: &Pool| pool.leases.get(&node).is_some_and(|lease| lease.permits.out() > 0);
+        let runs = |pool: &Pool| pool.leases.get(&node).is_some_and(|lease| lease.permits.outstanding() > 0);
         !row.open.is_empty()
             || self.holds_units(node, row)
-            || self.pools.returning().any(|(_, pool)| runs(pool))
-            || self.pools.shared().any(|(_, pool)| pool.sharing.shares.contains_key(&node))
+            || self.pools.with_expiring_permits().any(|(_, pool)| runs(pool))
+            || self.pools.shared_pools().any(|(_, pool)| pool.sharing.shares.contains_key(&node))
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! Earlier forms omit the field, and reading them sets it to its default value. The field also does not affect the
 //! digest while it has its default value. Nodes with different builds therefore have the same digests and can read each
-//! other's snapshots, until the cluster finalizes the level that allows the field to be set ([`of_level`]). A field is
+//! other's snapshots, until the cluster finalizes the level that allows the field to be set ([`for_level`]). A field is
 //! never removed, and its type never changes.
 
 use crate::LEVELS;
@@ -17,48 +17,48 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cell::Cell;
 
 /// The first byte of a serialized ledger in each form.
-const MARKS: [u8; LEVELS.len()] = [10, 14, 15, 16];
+const MARKERS: [u8; LEVELS.len()] = [10, 14, 15, 16];
 
 /// The newest form that this build supports.
 const NEWEST: u8 = LEVELS.len() as u8;
 
 /// The type name that marks a field from a later form, so that the digest can distinguish it from neighboring fields.
-pub(super) const LATER: &str = "later";
+pub(super) const LATER_FIELD_TAG: &str = "later";
 
 thread_local! {
-    static FORM: Cell<u8> = const { Cell::new(NEWEST) };
+    static CURRENT_FORMAT: Cell<u8> = const { Cell::new(NEWEST) };
 }
 
 /// Returns the newest form that every build in a cluster at `level` can read.
-pub fn of_level(level: u32) -> u8 {
+pub fn for_level(level: u32) -> u8 {
     LEVELS.into_iter().filter(|&released| released <= level).count().max(1) as u8
 }
 
 /// Returns the first byte of a ledger that is serialized in `form`.
-pub fn mark(form: u8) -> u8 {
-    MARKS[usize::from(form) - 1]
+pub fn marker(form: u8) -> u8 {
+    MARKERS[usize::from(form) - 1]
 }
 
 /// Returns the form that a first byte identifies, or `None` if this build cannot read that form.
-pub fn of_mark(mark: u8) -> Option<u8> {
-    (1..=NEWEST).find(|&form| self::mark(form) == mark)
+pub fn from_marker(mark: u8) -> Option<u8> {
+    (1..=NEWEST).find(|&form| self::marker(form) == mark)
 }
 
 /// Runs `work` with `form` as the current thread's form for reading and writing a ledger.
-pub fn within<T>(form: u8, work: impl FnOnce() -> T) -> T {
-    struct Before(u8);
-    impl Drop for Before {
+pub fn with_format<T>(form: u8, work: impl FnOnce() -> T) -> T {
+    struct FormatGuard(u8);
+    impl Drop for FormatGuard {
         fn drop(&mut self) {
-            FORM.set(self.0);
+            CURRENT_FORMAT.set(self.0);
         }
     }
-    let _before = Before(FORM.replace(form));
+    let _before = FormatGuard(CURRENT_FORMAT.replace(form));
     work()
 }
 
 /// Returns whether the current form includes the fields that were introduced in form `since`.
-pub(crate) fn is_since(since: u8) -> bool {
-    FORM.get() >= since
+pub(crate) fn is_at_least(since: u8) -> bool {
+    CURRENT_FORMAT.get() >= since
 }
 
 /// Serializes a field that was introduced in form `SINCE`.
@@ -71,8 +71,8 @@ where
     S: Serializer,
 {
     // Digests use the human-readable representation, which does not depend on the form.
-    let is_absent = if serializer.is_human_readable() { *value == T::default() } else { FORM.get() < SINCE };
-    if is_absent { serializer.serialize_unit() } else { serializer.serialize_newtype_struct(LATER, value) }
+    let is_absent = if serializer.is_human_readable() { *value == T::default() } else { CURRENT_FORMAT.get() < SINCE };
+    if is_absent { serializer.serialize_unit() } else { serializer.serialize_newtype_struct(LATER_FIELD_TAG, value) }
 }
 
 /// Deserializes a field that was introduced in form `SINCE`.
@@ -84,7 +84,7 @@ where
     T: Deserialize<'de> + Default,
     D: Deserializer<'de>,
 {
-    if FORM.get() < SINCE { Ok(T::default()) } else { T::deserialize(deserializer) }
+    if CURRENT_FORMAT.get() < SINCE { Ok(T::default()) } else { T::deserialize(deserializer) }
 }
 
 #[cfg(test)]
@@ -120,12 +120,12 @@ mod tests {
     }
 
     fn bytes(form: u8, value: &impl Serialize) -> Vec<u8> {
-        within(form, || bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap())
+        with_format(form, || bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap())
     }
 
     fn value<T: DeserializeOwned>(form: u8, bytes: &[u8]) -> T {
         let (value, used) =
-            within(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap());
+            with_format(form, || bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap());
         assert_eq!(used, bytes.len());
         value
     }
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(value::<After>(3, &bytes(3, &grown)), grown);
         grown.rows[0].output = None;
         assert_eq!(value::<After>(2, &bytes(2, &grown)), grown);
-        assert_eq!(FORM.get(), NEWEST, "it is over with the work");
+        assert_eq!(CURRENT_FORMAT.get(), NEWEST, "it is over with the work");
     }
 
     #[test]

@@ -22,7 +22,7 @@ impl Headroom {
     }
 
     /// Records the headroom observed in a slot. Slots must be recorded in order.
-    pub(crate) fn note(&mut self, slot: u64, headroom: u64) {
+    pub(crate) fn record(&mut self, slot: u64, headroom: u64) {
         while self.minima.back().is_some_and(|&(_, least)| least >= headroom) {
             self.minima.pop_back();
         }
@@ -78,7 +78,7 @@ mod tests {
             let mut slot = 0;
             for (gap, value) in steps {
                 slot += gap;
-                headroom.note(slot, value);
+                headroom.record(slot, value);
                 record.push((slot, value));
             }
             let naive = record.iter().filter(|&&(at, _)| at >= from).map(|&(_, value)| value).min();
@@ -94,8 +94,8 @@ mod tests {
             let mut slot = 0;
             for (gap, value) in steps {
                 slot += gap;
-                small.note(slot, value);
-                full.note(slot, value);
+                small.record(slot, value);
+                full.record(slot, value);
             }
             let units = small.smallest_since(lower);
             if units != u64::MAX {

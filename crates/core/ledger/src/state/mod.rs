@@ -40,15 +40,15 @@ pub use drain_and_fence::NodeStatus;
 pub use node::NodeRow;
 pub(crate) use pool::Balance;
 pub use pool::Pool;
-pub use quota_headroom::QuotaRoom;
+pub use quota_headroom::QuotaHeadroom;
 pub use replicas::{GUARANTEES_MAX, REPLICAS_MAX, ReplicaRow, ReplicaSet, ReplicaStatus, Replicas};
-pub(crate) use replicas::{RequestKey, Room};
+pub(crate) use replicas::{ReplicaCapacity, RequestKey};
 pub use session::SessionView;
 pub use tenant::Tenant;
 pub use time_rules::{TIME_RULES_MAX, TimeRules};
 pub use view::{BucketView, Loss, PoolView, ProviderView, QuotaTotal, QuotaView, TenantView};
 
-use crate::entry::{Amounts, Applied, Effect, Entry, LeaseId, LogPos, Op, Outcome};
+use crate::entry::{Amounts, ApplyResult, Effect, Entry, LeaseId, LogPos, Op, Outcome};
 use crate::model::{
     FirewallRules, Incarnation, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, Scope, Spend, TenantLimits, Windows,
 };
@@ -58,7 +58,7 @@ use circuit::{CallResults, Circuits};
 use claim::IdempotencyClaims;
 use node::{BurnedUnits, ChargedQuota, Reservation};
 use pools::Pools;
-use revocations::Revoked;
+use revocations::Revocations;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub struct State {
     pub(crate) pools_version: u64,
     /// The number of reservations made against tenants. Refunds to tenants use this counter as their clock.
     pub(crate) reserved: u64,
-    pub(crate) revoked: Revoked,
+    pub(crate) revoked: Revocations,
     /// A counter that increases whenever a tenant's limits are set, which signals nodes to check the limits again.
     pub(crate) limits_version: u64,
     /// The finalized cluster level, or 0 if no level has been finalized.
@@ -122,11 +122,11 @@ impl State {
 
     /// Returns whether the cluster has enabled the features of `release`. Releases are numbered from 1.
     pub fn has_release(&self, release: u8) -> bool {
-        form::of_level(self.level) >= release
+        form::for_level(self.level) >= release
     }
 
     /// Returns the rules that apply at the cluster's level, so that all builds in the cluster make the same decisions.
-    pub(crate) fn rules_in_force(&self) -> Rules {
+    pub(crate) fn active_rules(&self) -> Rules {
         Rules {
             large_requests_go: self.rules.large_requests_go && self.has_release(3),
             request_size_is_capped: self.rules.request_size_is_capped && self.has_release(4),
@@ -137,7 +137,7 @@ impl State {
     /// Returns the same ledger with different rules.
     #[cfg(feature = "sabotage")]
     #[must_use]
-    pub fn under(self, rules: Rules) -> Self {
+    pub fn with_rules(self, rules: Rules) -> Self {
         Self { rules, ..self }
     }
 
@@ -145,10 +145,10 @@ impl State {
     /// appended.
     ///
     /// Invariant L7: ledger time never decreases.
-    pub fn apply(&mut self, at: LogPos, entry: &Entry) -> Applied {
+    pub fn apply(&mut self, at: LogPos, entry: &Entry) -> ApplyResult {
         self.at = at;
         if entry.proposer_term != at.term {
-            return Applied { at, void: true, outcomes: Vec::new(), effects: Vec::new() };
+            return ApplyResult { at, void: true, outcomes: Vec::new(), effects: Vec::new() };
         }
         self.stamp = self.stamp.max(entry.stamp);
         // Once a pool has insufficient capacity for a request, later requests in the same entry must not overtake that
@@ -156,13 +156,13 @@ impl State {
         let mut short = BTreeSet::new();
         let outcomes = entry.ops.iter().map(|op| {
             let outcome = self.apply_op(op, &mut short);
-            self.pools.note();
+            self.pools.update_index();
             outcome
         });
         let outcomes = outcomes.collect();
         #[cfg(test)]
-        assert!(!self.pools.are_few() || self.pools.is_noted(), "the index of pools is not theirs");
-        Applied { at, void: false, outcomes, effects: std::mem::take(&mut self.effects) }
+        assert!(!self.pools.is_small() || self.pools.is_index_current(), "the index of pools is not theirs");
+        ApplyResult { at, void: false, outcomes, effects: std::mem::take(&mut self.effects) }
     }
 
     fn apply_op(&mut self, op: &Op, short: &mut BTreeSet<PoolId>) -> Outcome {
@@ -173,7 +173,7 @@ impl State {
             }
             Op::RemovePool { name } => self.remove_pool(name),
             Op::NodeUp { node, boot_id, life } => self.node_up(*node, boot_id, *life),
-            Op::Contact { who, report } => self.contact(*who, report),
+            Op::Contact { who, report } => self.apply_report(*who, report),
             Op::Expire { who } => self.expire_if_due(*who),
             Op::FreeLost => self.free_lost(),
             Op::Grant { who, pool, amounts } => self.grant(*who, *pool, *amounts),
@@ -183,7 +183,7 @@ impl State {
             }
             Op::Replicas { pool, change } => self.change_replicas(pool, change),
             Op::Lend { who, seq, amounts, tenants } => self.lend(*who, *seq, *amounts, tenants),
-            Op::Correct { node, incarnation, seq, used } => self.correct(*node, *incarnation, *seq, *used),
+            Op::Correct { node, incarnation, seq, used } => self.correct_charge(*node, *incarnation, *seq, *used),
             Op::RollDay { day } => self.roll_day(*day),
             Op::RollMonth { month } => self.roll_month(*month),
             Op::RollQuarter { quarter } => self.roll_quarter(*quarter),
@@ -204,17 +204,19 @@ impl State {
                 let until = Stamp(self.stamp.0.saturating_add(*ttl_us));
                 self.claim(*key, IdempotencyClaim { node: *node, request: *request, asked: *asked, until })
             }
-            Op::Release { key, request } => self.release(*key, *request),
+            Op::Release { key, request } => self.release_claim(*key, *request),
             Op::Drain { node, on, by: _ } => self.drain(*node, *on),
             Op::Fence { node, incarnation, by: _ } => self.fence(*node, *incarnation),
-            Op::BeginSession { limits, start } => self.begin_session(limits, start),
+            Op::BeginSession { limits, start } => self.start_session(limits, start),
             Op::ChangeSession { scope, stop, tokens, cost_nano_usd, by: _ } => {
                 self.change_session(*scope, *stop, [*tokens, *cost_nano_usd])
             }
-            Op::Exhausted { scope, kind } => self.exhausted(*scope, *kind),
+            Op::Exhausted { scope, kind } => self.mark_exhausted(*scope, *kind),
             Op::SetFirewall { rules, by: _ } => self.set_firewall(*rules),
             Op::SetModels { models, by: _ } => self.set_models(*models),
-            Op::HearProvider { pool, request_us_max, report } => self.hear_provider(pool, *request_us_max, report),
+            Op::HearProvider { pool, request_us_max, report } => {
+                self.apply_provider_report(pool, *request_us_max, report)
+            }
             Op::TimeRules { change, by: _ } => self.change_time_rules(change),
         }
     }
@@ -229,16 +231,16 @@ impl State {
             self.reshare();
             return Outcome::Pool(id);
         }
-        Outcome::Pool(self.make_pool(name, limits, request_us_max))
+        Outcome::Pool(self.create_pool(name, limits, request_us_max))
     }
 
-    fn make_pool(&mut self, name: &Arc<str>, limits: PoolLimits, request_us_max: u64) -> PoolId {
+    fn create_pool(&mut self, name: &Arc<str>, limits: PoolLimits, request_us_max: u64) -> PoolId {
         let id = PoolId(self.next_pool);
         self.next_pool += 1;
         self.names.insert(name.clone(), id);
         let pool = Pool::new(name.clone(), limits, request_us_max, self.stamp);
         self.pools.insert(id, Pool { version: self.pools_version, ..pool });
-        self.rule_new_pool(name);
+        self.apply_rules_to_pool(name);
         id
     }
 
@@ -271,7 +273,7 @@ impl State {
         if let Some(old) = self.nodes.remove(&node) {
             row.draining = old.draining;
             let same_boot = !old.boot_id.is_empty() && old.boot_id == *boot_id;
-            row.losses = self.lose(node, old, same_boot);
+            row.losses = self.settle_dead_process(node, old, same_boot);
         }
         self.nodes.insert(node, row);
         self.reshare();
@@ -284,10 +286,15 @@ impl State {
     /// Rate units are burned, quotas are charged in full, and permits are released. `is_closed` indicates that the
     /// process's upstream connections are known to be closed, because the kernel closed them or an operator confirmed
     /// it.
-    fn lose(&mut self, node: NodeId, mut old: NodeRow, is_closed: bool) -> Vec<(Incarnation, BurnedUnits)> {
+    fn settle_dead_process(
+        &mut self,
+        node: NodeId,
+        mut old: NodeRow,
+        is_closed: bool,
+    ) -> Vec<(Incarnation, BurnedUnits)> {
         if is_closed {
-            self.lose_probes(node, old.incarnation);
-            self.lose_placements(node, old.incarnation);
+            self.abandon_probes(node, old.incarnation);
+            self.release_placements(node, old.incarnation);
         }
         // The process might have spent its leased units without reporting them, so none of them are returned.
         self.expire(node, &mut old);
@@ -300,8 +307,8 @@ impl State {
             let end = Stamp(lease_end + pool.request_us_max);
             last_end = last_end.max(end);
             let Some(lease) = pool.leases.remove(&node) else { continue };
-            if lease.permits.out() > 0 && !is_closed {
-                pool.lost.push((end, lease.permits.out()));
+            if lease.permits.outstanding() > 0 && !is_closed {
+                pool.lost.push((end, lease.permits.outstanding()));
             }
         }
 
@@ -344,7 +351,7 @@ impl State {
 
     fn expire_if_due(&mut self, who: LeaseId) -> Outcome {
         let Some(row) = self.nodes.get(&who.node) else { return Outcome::Nothing };
-        if row.who(who.node) != who || self.stamp.0 < row.renewed.0 + LEASE_US {
+        if row.lease_id(who.node) != who || self.stamp.0 < row.renewed.0 + LEASE_US {
             return Outcome::Nothing;
         }
         let Some(mut row) = self.nodes.remove(&who.node) else { return Outcome::Nothing };
@@ -369,7 +376,7 @@ impl State {
             let lease = pool.leases.get(&node).filter(|lease| lease.incarnation == row.incarnation);
             let tokens = lease.map(|lease| lease.tokens).unwrap_or_default();
             // The node's journal might show which requests used these tokens, so the row records the charge.
-            let out = tokens.out() + reserved.get(&id).copied().unwrap_or_default();
+            let out = tokens.outstanding() + reserved.get(&id).copied().unwrap_or_default();
             if out > 0 {
                 row.burned.push(BurnedUnits { pool: id, epoch: ended, spent: tokens.spent, out });
             }
@@ -384,12 +391,12 @@ impl State {
         let mut over = Vec::new();
         for (&seq, reservation) in row.open.iter_mut().filter(|(_, reservation)| reservation.attached) {
             reservation.attached = false;
-            self.start(reservation);
+            self.start_reservation(reservation);
             *tokens.entry(reservation.pool).or_default() += reservation.amounts.tokens;
             if let Some(pool) = self.pools.get_mut(&reservation.pool) {
                 pool.advance(self.stamp, self.rules);
                 let who = LeaseId { node, incarnation: row.incarnation, epoch: reservation.epoch };
-                pool.lease_of(who).permits.granted += reservation.amounts.permits;
+                pool.lease_mut(who).permits.granted += reservation.amounts.permits;
                 pool.attached_permits -= reservation.amounts.permits;
                 pool.burn(Amounts { permits: 0, ..reservation.amounts }, self.rules);
             }
@@ -406,7 +413,7 @@ impl State {
     }
 
     fn free_lost(&mut self) -> Outcome {
-        self.free_silent();
+        self.free_unresponsive();
         let now = self.stamp;
         let tenants = &mut self.tenants;
         self.with_lost.retain(|scope| {
@@ -414,7 +421,7 @@ impl State {
             tenant.lost.retain(|&(back, _)| back > now);
             !tenant.lost.is_empty()
         });
-        let returning: Vec<PoolId> = self.pools.returning().map(|(id, _)| id).collect();
+        let returning: Vec<PoolId> = self.pools.with_expiring_permits().map(|(id, _)| id).collect();
         for id in returning {
             let Some(pool) = self.pools.get_mut(&id) else { continue };
             pool.lost.retain(|&(back, _)| back > now);
@@ -428,7 +435,7 @@ impl State {
         Outcome::Done
     }
 
-    fn correct(&mut self, node: NodeId, incarnation: Incarnation, seq: u64, used: Spend) -> Outcome {
+    fn correct_charge(&mut self, node: NodeId, incarnation: Incarnation, seq: u64, used: Spend) -> Outcome {
         let Some(charges) = self.charged.remove(&(node, incarnation, seq)) else { return Outcome::Nothing };
         for charge in charges {
             if let Some(tenant) = self.tenants.get_mut(&charge.scope) {
@@ -488,16 +495,16 @@ impl State {
 
     /// Records that a request was rejected because too little of a quota remained. Emits at most one notification per
     /// window.
-    fn exhausted(&mut self, scope: Scope, kind: QuotaKind) -> Outcome {
+    fn mark_exhausted(&mut self, scope: Scope, kind: QuotaKind) -> Outcome {
         let Some(tenant) = self.tenants.get_mut(&scope) else { return Outcome::Nothing };
         tenant.touch(None, self.windows, self.stamp, self.reserved, self.rules);
-        tenant.exhausted(kind, &mut self.effects)
+        tenant.mark_exhausted(kind, &mut self.effects)
     }
 
     /// Sets a tenant's limits, unless the ledger already has the same or a newer version. The row is kept for a while
     /// even if it is idle, because nodes might still send an older copy of the limits.
     fn set_tenant(&mut self, limits: &TenantLimits) -> Outcome {
-        if self.limits_of(limits.scope).is_some_and(|known| !limits.is_newer_than(known.version)) {
+        if self.tenant_limits(limits.scope).is_some_and(|known| !limits.is_newer_than(known.version)) {
             return Outcome::Nothing;
         }
         let day = self.windows.day;
@@ -541,10 +548,10 @@ impl State {
         self.tenants.retain(|_, tenant| tenant.session.is_some() || !tenant.is_idle(windows, now));
         self.drop_sessions();
         // Most tenants have not changed. Skipping them avoids hashing their rows again for the digest.
-        for (_, tenant) in self.tenants.iter_mut_where(|tenant| !tenant.is_present(windows)) {
+        for (_, tenant) in self.tenants.iter_mut_where(|tenant| !tenant.is_current(windows)) {
             tenant.touch(None, windows, now, self.reserved, self.rules);
         }
-        self.revoked.forget_before(self.windows.day);
+        self.revoked.prune_before(self.windows.day);
         self.drop_claims();
         Outcome::Done
     }

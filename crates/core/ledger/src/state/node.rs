@@ -108,7 +108,7 @@ impl NodeRow {
         losses
     }
 
-    pub(crate) fn who(&self, node: NodeId) -> LeaseId {
+    pub(crate) fn lease_id(&self, node: NodeId) -> LeaseId {
         LeaseId { node, incarnation: self.incarnation, epoch: self.epoch }
     }
 
@@ -125,7 +125,7 @@ impl NodeRow {
 
     /// Raises the low-water mark and forgets the ended reservations below it. The mark never passes an open
     /// reservation, regardless of what the node reports.
-    pub(crate) fn raise_low(&mut self, low: u64) {
+    pub(crate) fn raise_low_water_mark(&mut self, low: u64) {
         let low = self.open.keys().next().map_or(low, |&first| low.min(first));
         if low > self.low {
             self.low = low;

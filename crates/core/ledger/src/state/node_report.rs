@@ -2,19 +2,19 @@
 
 use super::State;
 use super::node::NodeRow;
-use crate::entry::{End, LeaseId, Outcome, Report};
+use crate::entry::{LeaseId, Outcome, Report, ReservationEnd};
 use crate::time::LEASE_US;
 
 impl State {
-    pub(crate) fn contact(&mut self, who: LeaseId, report: &Report) -> Outcome {
+    pub(crate) fn apply_report(&mut self, who: LeaseId, report: &Report) -> Outcome {
         let Some(mut row) = self.nodes.remove(&who.node) else { return Outcome::Stale(None) };
-        let outcome = self.contact_of(who, &mut row, report);
+        let outcome = self.apply_report_to_row(who, &mut row, report);
         self.nodes.insert(who.node, row);
         self.reshare();
         outcome
     }
 
-    fn contact_of(&mut self, who: LeaseId, row: &mut NodeRow, report: &Report) -> Outcome {
+    fn apply_report_to_row(&mut self, who: LeaseId, row: &mut NodeRow, report: &Report) -> Outcome {
         if row.incarnation != who.incarnation || row.fenced {
             return Outcome::Stale(None);
         }
@@ -31,13 +31,13 @@ impl State {
             self.absorb(who, row, &report.absorbed);
         }
         for lowered in &report.lowered {
-            self.lower(row, *lowered);
+            self.reduce_slice(row, *lowered);
         }
         for end in &report.ends {
-            self.end(row, *end);
+            self.end_reservation(row, *end);
             self.end_placement(who, *end);
         }
-        row.raise_low(report.low);
+        row.raise_low_water_mark(report.low);
         self.acknowledge_shares(who.node, &report.shares);
 
         // The counters of an ended lease refer to units that are already burned (rule d).
@@ -50,8 +50,8 @@ impl State {
         for pool_report in &report.pools {
             if let Some(pool) = self.pools.get_mut(&pool_report.pool) {
                 pool.advance(self.stamp, self.rules);
-                pool.report(who, pool_report, self.rules);
-                if let Some(why) = pool.breach(self.rules) {
+                pool.apply_report(who, pool_report, self.rules);
+                if let Some(why) = pool.invariant_violation(self.rules) {
                     pool.freeze(&why);
                 }
             }
@@ -65,9 +65,9 @@ impl State {
         for &seq in absorbed {
             let Some(reservation) = row.open.get_mut(&seq).filter(|reservation| reservation.attached) else { continue };
             reservation.attached = false;
-            self.start(reservation);
+            self.start_reservation(reservation);
             if let Some(pool) = self.pools.get_mut(&reservation.pool) {
-                pool.lease_of(who).grant(reservation.amounts);
+                pool.lease_mut(who).grant(reservation.amounts);
                 pool.attached_permits -= reservation.amounts.permits;
             }
             if reservation.tenants.is_empty() {
@@ -78,7 +78,7 @@ impl State {
     }
 
     /// Ends a reservation exactly once (L6). A duplicate report finds the reservation already closed.
-    fn end(&mut self, row: &mut NodeRow, end: End) {
+    fn end_reservation(&mut self, row: &mut NodeRow, end: ReservationEnd) {
         let Some(mut reservation) = row.open.remove(&end.seq) else {
             row.close(end.seq);
             return;
@@ -88,10 +88,10 @@ impl State {
             && let Some(pool) = self.pools.get_mut(&reservation.pool)
         {
             pool.advance(self.stamp, self.rules);
-            pool.give_back(reservation.amounts);
+            pool.release(reservation.amounts);
             pool.attached_permits -= reservation.amounts.permits;
         }
-        self.start(&mut reservation);
+        self.start_reservation(&mut reservation);
         self.end_slice(&mut reservation, end);
         for hold in &reservation.tenants {
             if let Some(tenant) = self.tenants.get_mut(&hold.scope) {

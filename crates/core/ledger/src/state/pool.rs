@@ -3,7 +3,7 @@
 use super::bucket::Bucket;
 use super::form;
 use super::provider::Provider;
-use super::share::Sharing;
+use super::share::PoolShares;
 use crate::entry::{Amounts, LeaseId, PoolReport};
 use crate::model::{ByRate, Epoch, Incarnation, NodeId, PoolLimits, Spend};
 use crate::rules::Rules;
@@ -22,7 +22,7 @@ pub struct Pool {
     pub(crate) limits: PoolLimits,
     /// The part of the limits that is not divided into shares. The ledger makes its grants from this part.
     pub(crate) common: PoolLimits,
-    pub(crate) sharing: Sharing,
+    pub(crate) sharing: PoolShares,
     pub(crate) request_us_max: u64,
     /// A version number that changes whenever the limits are set.
     pub(crate) version: u64,
@@ -60,12 +60,12 @@ pub(crate) struct PoolLease {
     pub(crate) refund_floor: u64,
     /// The counters for input and output tokens, if they have separate limits.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
-    pub(crate) apart: TokensApart,
+    pub(crate) apart: InputOutputCounters,
 }
 
 /// One node's counters for input tokens and output tokens, in that order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TokensApart {
+pub(crate) struct InputOutputCounters {
     balances: [Balance; 2],
     overruns: [u64; 2],
     refunds: BTreeMap<u64, (u64, u64)>,
@@ -82,7 +82,7 @@ pub(crate) struct Balance {
 impl Balance {
     /// Returns the outstanding units. The subtraction saturates because a corrupt snapshot can have more units spent
     /// than granted before it is rejected.
-    pub(crate) fn out(&self) -> u64 {
+    pub(crate) fn outstanding(&self) -> u64 {
         self.granted.saturating_sub(self.spent).saturating_sub(self.returned)
     }
 
@@ -90,10 +90,10 @@ impl Balance {
     /// and whether the report was clamped because it exceeded the granted units.
     pub(crate) fn raise(&mut self, spent: u64, returned: u64) -> (u64, u64, bool) {
         let more_spent = spent.saturating_sub(self.spent);
-        let cut_spent = more_spent.min(self.out());
+        let cut_spent = more_spent.min(self.outstanding());
         self.spent += cut_spent;
         let more_returned = returned.saturating_sub(self.returned);
-        let cut_returned = more_returned.min(self.out());
+        let cut_returned = more_returned.min(self.outstanding());
         self.returned += cut_returned;
         (cut_spent, cut_returned, cut_spent < more_spent || cut_returned < more_returned)
     }
@@ -103,8 +103,8 @@ impl PoolLease {
     /// Returns whether the node holds units that would be burned, or permits that would become unsettled, if the lease
     /// ended.
     pub(crate) fn is_held(&self) -> bool {
-        let permits = if self.permits_unsettled { 0 } else { self.permits.out() };
-        permits > 0 || self.rates().iter().any(|balance| balance.out() > 0)
+        let permits = if self.permits_unsettled { 0 } else { self.permits.outstanding() };
+        permits > 0 || self.rates().iter().any(|balance| balance.outstanding() > 0)
     }
 
     /// Returns the balance of each rate limit.
@@ -168,7 +168,7 @@ impl Pool {
             name,
             limits,
             common: limits,
-            sharing: Sharing::default(),
+            sharing: PoolShares::default(),
             request_us_max,
             version: 0,
             tokens,
@@ -189,11 +189,11 @@ impl Pool {
     }
 
     pub(crate) fn buckets_mut(&mut self) -> ByRate<Option<&mut Bucket>> {
-        self.places().map(Option::as_mut)
+        self.bucket_fields_mut().map(Option::as_mut)
     }
 
     /// Returns mutable references to the bucket fields, including the fields that are `None`.
-    fn places(&mut self) -> ByRate<&mut Option<Bucket>> {
+    fn bucket_fields_mut(&mut self) -> ByRate<&mut Option<Bucket>> {
         [&mut self.tokens, &mut self.requests, &mut self.input_tokens, &mut self.output_tokens]
     }
 
@@ -209,13 +209,13 @@ impl Pool {
     pub(crate) fn set_limits(&mut self, limits: PoolLimits, request_us_max: u64, now: Stamp) {
         self.limits = limits;
         self.request_us_max = request_us_max;
-        self.follow_limits(now);
+        self.sync_limits(now);
     }
 
     /// Updates the buckets and the common part after the configured limits or the provider's limits have changed.
-    pub(crate) fn follow_limits(&mut self, now: Stamp) {
-        let limits = self.in_force();
-        for (bucket, limit) in self.places().into_iter().zip(limits.rates()) {
+    pub(crate) fn sync_limits(&mut self, now: Stamp) {
+        let limits = self.effective_limits();
+        for (bucket, limit) in self.bucket_fields_mut().into_iter().zip(limits.rates()) {
             if let (None, Some(limit)) = (&bucket, limit) {
                 *bucket = Some(Bucket::new(limit, now, POOL_SLOTS));
             }
@@ -240,7 +240,7 @@ impl Pool {
 
     /// Returns the number of requests that are or might be in flight.
     pub fn permits_out(&self) -> u64 {
-        let leased: u64 = self.leases.values().map(|lease| lease.permits.out()).sum();
+        let leased: u64 = self.leases.values().map(|lease| lease.permits.outstanding()).sum();
         let lost: u64 = self.lost.iter().map(|&(_, permits)| permits).sum();
         leased + lost + self.attached_permits
     }
@@ -252,7 +252,7 @@ impl Pool {
 
     /// Returns whether any permits will be released by a timeout. This applies to lost processes and to nodes that have
     /// not reported since their lease ended.
-    pub(crate) fn has_returning(&self) -> bool {
+    pub(crate) fn has_expiring_permits(&self) -> bool {
         !self.lost.is_empty() || self.leases.values().any(|lease| lease.permits_unsettled)
     }
 
@@ -263,15 +263,15 @@ impl Pool {
 
     /// Returns whether the pool has capacity for a slice of this size.
     pub(crate) fn covers(&self, amounts: Amounts) -> bool {
-        self.has(amounts, Bucket::covers)
+        self.has_capacity(amounts, Bucket::covers)
     }
 
     /// Returns whether the pool can admit a single request of this size now.
-    pub(crate) fn lets_through(&self, amounts: Amounts, rules: Rules) -> bool {
-        self.has(amounts, |bucket, units| bucket.lets_through(units, rules))
+    pub(crate) fn can_admit(&self, amounts: Amounts, rules: Rules) -> bool {
+        self.has_capacity(amounts, |bucket, units| bucket.can_admit(units, rules))
     }
 
-    fn has(&self, amounts: Amounts, has: impl Fn(&Bucket, u64) -> bool) -> bool {
+    fn has_capacity(&self, amounts: Amounts, has: impl Fn(&Bucket, u64) -> bool) -> bool {
         let mut rates = self.buckets().into_iter().zip(amounts.rates());
         self.frozen.is_none()
             && rates.all(|(bucket, units)| bucket.map_or(units == 0, |bucket| has(bucket, units)))
@@ -280,7 +280,7 @@ impl Pool {
 
     /// Returns the time at which refill alone will allow a request, or `None` if the request is waiting for something
     /// else.
-    pub(crate) fn filled_for(&self, spend: Spend, rules: Rules) -> Option<Stamp> {
+    pub(crate) fn refill_time(&self, spend: Spend, rules: Rules) -> Option<Stamp> {
         let cost = self.cost(spend);
         if cost.permits > self.permits_free() {
             return None;
@@ -288,7 +288,7 @@ impl Pool {
         let filled = |bucket: Option<&Bucket>, units: u64| match bucket {
             // After its burst size is lowered, a bucket grants nothing until nodes have returned the excess units.
             Some(bucket) if units > 0 && bucket.outstanding > bucket.limit.burst => None,
-            Some(bucket) if units > 0 => bucket.has(units, rules),
+            Some(bucket) if units > 0 => bucket.admission_time(units, rules),
             _ => Some(Stamp(0)),
         };
         let mut rates = self.buckets().into_iter().zip(cost.rates());
@@ -301,8 +301,8 @@ impl Pool {
     }
 
     /// Returns leased, unspent units to the buckets.
-    pub(crate) fn give_back(&mut self, amounts: Amounts) {
-        self.each_bucket(amounts, |bucket, units| bucket.give_back(units.min(bucket.outstanding)));
+    pub(crate) fn release(&mut self, amounts: Amounts) {
+        self.each_bucket(amounts, |bucket, units| bucket.release(units.min(bucket.outstanding)));
     }
 
     /// Burns leased units, so that they do not return to the buckets.
@@ -316,7 +316,7 @@ impl Pool {
     }
 
     /// Returns the node's lease row and sets its epoch. Resets the row if the node has a new incarnation.
-    pub(crate) fn lease_of(&mut self, who: LeaseId) -> &mut PoolLease {
+    pub(crate) fn lease_mut(&mut self, who: LeaseId) -> &mut PoolLease {
         let lease = self.leases.entry(who.node).or_default();
         if lease.incarnation != who.incarnation {
             *lease = PoolLease { incarnation: who.incarnation, epoch: who.epoch, ..PoolLease::default() };
@@ -327,12 +327,12 @@ impl Pool {
 
     /// Applies a node's reported counters. The counters are cumulative, so the next report makes up for a lost report,
     /// and an old report changes nothing.
-    pub(crate) fn report(&mut self, who: LeaseId, report: &PoolReport, rules: Rules) {
-        let lease = self.lease_of(who);
+    pub(crate) fn apply_report(&mut self, who: LeaseId, report: &PoolReport, rules: Rules) {
+        let lease = self.lease_mut(who);
         if lease.permits_unsettled {
             // On the first report of an epoch, the node keeps the permits of its in-flight requests and the rest are
             // released. Permits that were already released after the maximum request duration count as spent.
-            let gone = report.permits_base.saturating_sub(lease.permits.out());
+            let gone = report.permits_base.saturating_sub(lease.permits.outstanding());
             lease.permits = Balance { granted: report.permits_base, spent: gone, returned: 0 };
             lease.permits_unsettled = false;
         }
@@ -362,7 +362,7 @@ impl Pool {
         for (kind, bucket) in self.buckets_mut().into_iter().enumerate() {
             let Some(bucket) = bucket else { continue };
             bucket.spend(raised[kind].0);
-            bucket.give_back(raised[kind].1);
+            bucket.release(raised[kind].1);
             bucket.overrun(overruns[kind]);
             refunds.iter().for_each(|(slot, units)| _ = bucket.refund(*slot, units[kind], rules));
         }
@@ -371,15 +371,15 @@ impl Pool {
     /// Ends a node's lease (rule d). Its rate units are burned, and its permits stay unsettled until its next report.
     pub(crate) fn expire(&mut self, node: NodeId, next: Epoch, rules: Rules) {
         let Some(lease) = self.leases.get_mut(&node) else { return };
-        let out = Amounts::new(lease.rates().map(|balance| balance.out()), 0);
+        let out = Amounts::new(lease.rates().map(|balance| balance.outstanding()), 0);
         *lease = PoolLease {
             incarnation: lease.incarnation,
             epoch: next,
-            permits: Balance { granted: lease.permits.out(), ..Balance::default() },
+            permits: Balance { granted: lease.permits.outstanding(), ..Balance::default() },
             permits_unsettled: true,
             // Overrun counters span epochs, so that an overrun that was not reported in time can be reported later.
             overrun: lease.overrun,
-            apart: TokensApart { overruns: lease.apart.overruns, ..TokensApart::default() },
+            apart: InputOutputCounters { overruns: lease.apart.overruns, ..InputOutputCounters::default() },
             ..PoolLease::default()
         };
         self.burn(out, rules);
@@ -394,11 +394,11 @@ impl Pool {
     }
 
     /// Returns a description of the pool's violation of L1 or L5, if there is one.
-    pub(crate) fn breach(&self, rules: Rules) -> Option<String> {
+    pub(crate) fn invariant_violation(&self, rules: Rules) -> Option<String> {
         for (kind, bucket) in self.buckets().into_iter().enumerate() {
             let Some(bucket) = bucket else { continue };
-            let out = self.leases.values().map(|lease| lease.rates()[kind].out()).sum::<u64>();
-            if let Some(why) = bucket.breach(rules) {
+            let out = self.leases.values().map(|lease| lease.rates()[kind].outstanding()).sum::<u64>();
+            if let Some(why) = bucket.invariant_violation(rules) {
                 return Some(why.to_owned());
             }
             if out > bucket.outstanding {

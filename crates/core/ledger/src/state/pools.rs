@@ -42,14 +42,14 @@ struct Index {
 }
 
 impl Index {
-    fn note(&mut self, id: PoolId, pool: Option<&Pool>) {
+    fn update(&mut self, id: PoolId, pool: Option<&Pool>) {
         let put = |set: &mut BTreeSet<PoolId>, is_in: bool| if is_in { set.insert(id) } else { set.remove(&id) };
         let is_shared = pool.is_some_and(|pool| pool.sharing.mode.is_some());
         put(&mut self.shared, is_shared);
-        put(&mut self.resting, pool.is_some_and(Pool::is_resting));
+        put(&mut self.resting, pool.is_some_and(Pool::is_backing_off));
         let fills = pool.is_some_and(|pool| pool.buckets().iter().any(Option::is_some));
         put(&mut self.shared_filling, is_shared && fills);
-        put(&mut self.returning, pool.is_some_and(Pool::has_returning));
+        put(&mut self.returning, pool.is_some_and(Pool::has_expiring_permits));
         let holds = |node: &NodeId| pool.is_some_and(|pool| pool.leases.get(node).is_some_and(|lease| lease.is_held()));
         self.leased.retain(|node, pools| {
             put(pools, holds(node));
@@ -60,9 +60,9 @@ impl Index {
         }
     }
 
-    fn of(rows: &Rows) -> Self {
+    fn build(rows: &Rows) -> Self {
         let mut index = Self::default();
-        rows.iter().for_each(|(&id, pool)| index.note(id, Some(pool)));
+        rows.iter().for_each(|(&id, pool)| index.update(id, Some(pool)));
         index
     }
 }
@@ -101,14 +101,14 @@ impl Pools {
         ids.iter().filter(|id| self.get_mut(id).is_some_and(&change)).count() as u64
     }
 
-    pub(crate) fn settle(&mut self) {
-        self.rows.settle();
+    pub(crate) fn cache_hashes(&mut self) {
+        self.rows.cache_hashes();
     }
 
     /// Updates the index for the pools that have changed. The query methods below rely on the index.
-    pub(crate) fn note(&mut self) {
+    pub(crate) fn update_index(&mut self) {
         for id in self.changed.drain(..) {
-            self.index.note(id, self.rows.get(&id));
+            self.index.update(id, self.rows.get(&id));
             if self.index.shared.contains(&id) {
                 self.stale.insert(id);
             }
@@ -119,8 +119,8 @@ impl Pools {
     ///
     /// These are the pools that have changed and, once per entry, the pools that have buckets. Advancing the other
     /// pools would have no effect.
-    pub(crate) fn lagging(&mut self, index: u64, leaving: &BTreeSet<NodeId>) -> Vec<PoolId> {
-        self.note();
+    pub(crate) fn pools_to_reshare(&mut self, index: u64, leaving: &BTreeSet<NodeId>) -> Vec<PoolId> {
+        self.update_index();
         match &self.advanced {
             Some((at, known)) if known == leaving && *at == index => self.stale.iter().copied().collect(),
             Some((_, known)) if known == leaving => self.stale.union(&self.index.shared_filling).copied().collect(),
@@ -130,43 +130,43 @@ impl Pools {
 
     /// Records that the entry at `index` has advanced the shares. Once per entry is enough unless something else
     /// changes.
-    pub(crate) fn note_advanced(&mut self, index: u64, leaving: BTreeSet<NodeId>) {
-        self.note();
+    pub(crate) fn mark_advanced(&mut self, index: u64, leaving: BTreeSet<NodeId>) {
+        self.update_index();
         self.stale.clear();
         self.advanced = Some((index, leaving));
     }
 
     /// Returns whether a node holds units of any pool that would be burned or become unsettled if its lease ended.
-    pub(crate) fn are_held_by(&self, node: NodeId) -> bool {
+    pub(crate) fn has_holder(&self, node: NodeId) -> bool {
         self.index.leased.contains_key(&node)
     }
 
     /// Returns the pools with permits that will be released by a timeout.
-    pub(crate) fn returning(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
+    pub(crate) fn with_expiring_permits(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
         self.index.returning.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }
 
     /// Returns the pools whose provider is in backoff or has only just left it. Nodes admit no requests locally for
     /// these pools.
-    pub(crate) fn resting(&self) -> impl Iterator<Item = PoolId> {
+    pub(crate) fn backoff_pools(&self) -> impl Iterator<Item = PoolId> {
         self.index.resting.iter().copied()
     }
 
     /// Returns the pools that have a mode for operating without a majority.
-    pub(crate) fn shared(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
+    pub(crate) fn shared_pools(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
         self.index.shared.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }
 
     /// Returns whether there are few enough pools for tests to check all of them after each entry.
     #[cfg(test)]
-    pub(crate) fn are_few(&self) -> bool {
+    pub(crate) fn is_small(&self) -> bool {
         self.rows.len() <= 32
     }
 
     /// Returns whether the index is up to date and matches the rows.
     #[cfg(test)]
-    pub(crate) fn is_noted(&self) -> bool {
-        self.changed.is_empty() && self.index == Index::of(&self.rows)
+    pub(crate) fn is_index_current(&self) -> bool {
+        self.changed.is_empty() && self.index == Index::build(&self.rows)
     }
 }
 
@@ -197,7 +197,7 @@ impl Serialize for Pools {
 impl<'de> Deserialize<'de> for Pools {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let rows = Rows::deserialize(deserializer)?;
-        let index = Index::of(&rows);
+        let index = Index::build(&rows);
         Ok(Self { rows, index, ..Self::default() })
     }
 }

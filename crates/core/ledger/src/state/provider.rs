@@ -18,10 +18,10 @@ use std::sync::Arc;
 /// The cluster does not wait for a response, because a provider rejects a request immediately but can take a long time
 /// to respond. This period covers the grant, the provider's rejection and its report at a latency of 150 ms between
 /// nodes. At higher latencies, more requests reach the provider and are retried.
-const FIRST_ALONE_US: u64 = 1_000_000;
+const PROBE_PERIOD_US: u64 = 1_000_000;
 
 /// The maximum backoff. After this time, a single request tests whether the provider still rejects requests.
-const REST_US_MAX: u64 = 60_000_000;
+const BACKOFF_US_MAX: u64 = 60_000_000;
 
 /// The recorded limits and backoff of a pool's provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,29 +29,29 @@ pub(crate) struct Provider {
     /// The limits that the provider has reported so far.
     pub(crate) limits: PoolLimits,
     /// The backoff that the provider requested, until normal traffic resumes.
-    pub(crate) rest: Option<Rest>,
+    pub(crate) rest: Option<Backoff>,
 }
 
 /// A backoff that a provider requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Rest {
+pub(crate) struct Backoff {
     /// The time before which no requests are sent to the provider.
     until: Stamp,
     /// The time at which the first request after the backoff was admitted.
     first: Option<Stamp>,
 }
 
-impl Rest {
+impl Backoff {
     /// Returns the time at which the next request can be sent.
-    pub(crate) fn opens(self) -> Stamp {
-        self.first.map_or(self.until, |first| Stamp(first.0 + FIRST_ALONE_US))
+    pub(crate) fn next_request_time(self) -> Stamp {
+        self.first.map_or(self.until, |first| Stamp(first.0 + PROBE_PERIOD_US))
     }
 }
 
 impl Provider {
     /// Returns the effective limits, using the lower of the configured limit in `set` and the provider's limit for each
     /// rate.
-    pub(crate) fn over(&self, set: PoolLimits) -> PoolLimits {
+    pub(crate) fn effective_limits(&self, set: PoolLimits) -> PoolLimits {
         let own = self.limits.rates();
         let set_rates = set.rates();
         set.with_rates(std::array::from_fn(|kind| match (set_rates[kind], own[kind]) {
@@ -71,8 +71,8 @@ fn is_slower(one: BucketLimit, other: BucketLimit) -> bool {
 
 impl Pool {
     /// Returns the effective limits, which are the configured limits or the provider's limits, whichever are lower.
-    pub(crate) fn in_force(&self) -> PoolLimits {
-        self.provider.over(self.limits)
+    pub(crate) fn effective_limits(&self) -> PoolLimits {
+        self.provider.effective_limits(self.limits)
     }
 
     /// Returns the terms under which the pool admits a request.
@@ -86,25 +86,25 @@ impl Pool {
     }
 
     /// Returns the time at which the provider can receive the next request, or `None` if no backoff applies at `now`.
-    pub(crate) fn rests_until(&self, now: Stamp, rules: Rules) -> Option<Stamp> {
-        let opens = self.provider.rest.filter(|_| rules.providers_rest)?.opens();
+    pub(crate) fn backoff_until(&self, now: Stamp, rules: Rules) -> Option<Stamp> {
+        let opens = self.provider.rest.filter(|_| rules.providers_rest)?.next_request_time();
         (now < opens).then_some(opens)
     }
 
     /// Returns whether the provider is in backoff or has received only the first request since the backoff. Nodes admit
     /// no requests locally in either case.
-    pub(crate) fn is_resting(&self) -> bool {
+    pub(crate) fn is_backing_off(&self) -> bool {
         self.provider.rest.is_some()
     }
 
     /// Returns whether the first request after a backoff has yet to be admitted.
-    pub(crate) fn has_first_to_go(&self) -> bool {
+    pub(crate) fn is_awaiting_probe(&self) -> bool {
         self.provider.rest.is_some_and(|rest| rest.first.is_none())
     }
 
     /// Records that a request was admitted. The first request after a backoff starts a short wait, and the second
     /// request clears the backoff.
-    pub(crate) fn end_rest(&mut self, now: Stamp) {
+    pub(crate) fn advance_backoff(&mut self, now: Stamp) {
         if let Some(rest) = &mut self.provider.rest {
             if rest.first.is_none() {
                 rest.first = Some(now);
@@ -114,12 +114,12 @@ impl Pool {
         }
     }
 
-    fn hear(&mut self, report: &ProviderReport, now: Stamp, rules: Rules) {
+    fn apply_provider_report(&mut self, report: &ProviderReport, now: Stamp, rules: Rules) {
         let known = self.provider.limits.rates();
         let named = if rules.provider_limits_hold { report.limits.rates() } else { [None; 4] };
         self.provider.limits = PoolLimits { concurrent: None, ..self.provider.limits }
             .with_rates(std::array::from_fn(|kind| named[kind].or(known[kind])));
-        self.follow_limits(now);
+        self.sync_limits(now);
         // Other clients also consume the provider's limits, so only the reported remainder is available.
         for (bucket, left) in self.buckets_mut().into_iter().zip(report.left) {
             if let (Some(bucket), Some(left)) = (bucket, left) {
@@ -127,9 +127,9 @@ impl Pool {
             }
         }
         if let Some(rest_us) = report.rest_us.filter(|_| rules.providers_rest) {
-            let until = Stamp(now.0.saturating_add(rest_us.min(REST_US_MAX)));
+            let until = Stamp(now.0.saturating_add(rest_us.min(BACKOFF_US_MAX)));
             let until = self.provider.rest.map_or(until, |rest| rest.until.max(until));
-            self.provider.rest = Some(Rest { until, first: None });
+            self.provider.rest = Some(Backoff { until, first: None });
         }
     }
 }
@@ -137,7 +137,7 @@ impl Pool {
 impl State {
     /// Returns, for each rate, the limit that a pool's provider reported and the units available in the ledger at
     /// `now`.
-    pub fn provider_of(&self, name: &str, now: Stamp) -> ByRate<(Option<BucketLimit>, Option<u64>)> {
+    pub fn provider_limits(&self, name: &str, now: Stamp) -> ByRate<(Option<BucketLimit>, Option<u64>)> {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get(id)) else { return [(None, None); 4] };
         let limits = pool.provider.limits.rates();
         let buckets = pool.buckets();
@@ -146,18 +146,23 @@ impl State {
 
     /// Applies a provider's report for all nodes. Creates the pool if necessary, because a target has no dedicated pool
     /// until its provider first reports limits.
-    pub(super) fn hear_provider(&mut self, name: &Arc<str>, request_us_max: u64, report: &ProviderReport) -> Outcome {
+    pub(super) fn apply_provider_report(
+        &mut self,
+        name: &Arc<str>,
+        request_us_max: u64,
+        report: &ProviderReport,
+    ) -> Outcome {
         let known = self.names.get(name).copied();
         if known.is_none() {
             self.pools_version += 1;
         }
-        let id = known.unwrap_or_else(|| self.make_pool(name, PoolLimits::default(), request_us_max));
+        let id = known.unwrap_or_else(|| self.create_pool(name, PoolLimits::default(), request_us_max));
         let now = self.stamp;
         let rules = self.rules;
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(now, rules);
         let before = pool.provider;
-        pool.hear(report, now, rules);
+        pool.apply_provider_report(report, now, rules);
         // Nodes read all pools again when any pool's limits or backoff change.
         if before != pool.provider {
             self.pools_version += 1;

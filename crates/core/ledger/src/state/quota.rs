@@ -4,14 +4,14 @@
 
 use super::form;
 use crate::entry::Effect;
-use crate::model::{Counted, QuotaKind, QuotaLimit, Scope, ScopeKind, Windows};
+use crate::model::{CountedQuotas, QuotaKind, QuotaLimit, Scope, ScopeKind, Windows};
 use serde::{Deserialize, Serialize};
 
 /// The usage thresholds that emit an effect, in percent.
-const LEVELS: [u8; 3] = [80, 90, 100];
+const THRESHOLDS: [u8; 3] = [80, 90, 100];
 
 /// The number of days during which a charge to a lifetime quota can be corrected.
-const TOTAL_OPEN_DAYS: u64 = 7;
+const LIFETIME_CORRECTION_DAYS: u64 = 7;
 
 /// The usage of one of a tenant's quotas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,11 +59,11 @@ impl HeldQuotas {
     }
 
     /// Adds the held quotas and their windows to `counted`. `scope` must be a key, a user or a team.
-    pub(crate) fn count_in(&self, scope: Scope, counted: &mut Counted) {
+    pub(crate) fn add_to(&self, scope: Scope, counted: &mut CountedQuotas) {
         let held = QuotaKind::ALL.into_iter().filter(|&kind| self.window(kind).is_some());
         // A per-model scope would set its owner's bits, but the owner might not have such a quota.
-        if !scope.is_of_models() {
-            counted.quotas |= held.fold(0, |bits, kind| bits | Counted::bit(scope.kind, kind));
+        if !scope.is_per_model() {
+            counted.quotas |= held.fold(0, |bits, kind| bits | CountedQuotas::bit(scope.kind, kind));
         }
         let Windows { day, month, quarter } = self.windows;
         counted.windows = match self.ahead {
@@ -75,16 +75,16 @@ impl HeldQuotas {
 
     /// Returns the window in which the given quota is held, or `None` if that quota is not held.
     pub(crate) fn window(&self, kind: QuotaKind) -> Option<u64> {
-        (self.kinds & 1 << kind.number() != 0).then(|| self.windows.of(kind))
+        (self.kinds & 1 << kind.number() != 0).then(|| self.windows.get(kind))
     }
 
     /// Returns whether the charge to any held quota can still be corrected.
     pub(crate) fn is_open(&self, now: Windows) -> bool {
-        let now = self.ahead.map_or(now, |ahead| now.at(ahead));
+        let now = self.ahead.map_or(now, |ahead| now.with_offset(ahead));
         QuotaKind::ALL.into_iter().any(|kind| {
             self.window(kind).is_some_and(|window| match kind.is_total() {
-                true => self.windows.day + TOTAL_OPEN_DAYS >= now.day,
-                false => window + 1 >= now.of(kind),
+                true => self.windows.day + LIFETIME_CORRECTION_DAYS >= now.day,
+                false => window + 1 >= now.get(kind),
             })
         })
     }
@@ -92,13 +92,13 @@ impl HeldQuotas {
 
 impl Quota {
     pub(crate) fn new(kind: QuotaKind, windows: Windows) -> Self {
-        let now = Window { index: windows.of(kind), ..Window::default() };
+        let now = Window { index: windows.get(kind), ..Window::default() };
         Self { kind, now, last: Window::default(), reached: 0 }
     }
 
     /// Advances the quota to the current window.
     pub(crate) fn roll(&mut self, windows: Windows) {
-        let index = windows.of(self.kind);
+        let index = windows.get(self.kind);
         if index == self.now.index {
             return;
         }
@@ -107,7 +107,7 @@ impl Quota {
         self.reached = 0;
     }
 
-    pub(crate) fn taken(&self) -> u64 {
+    pub(crate) fn committed_usage(&self) -> u64 {
         self.now.used.saturating_add(self.now.pending)
     }
 
@@ -146,9 +146,9 @@ impl Quota {
     }
 
     /// Emits an effect for each threshold that the current window's usage has newly reached.
-    pub(crate) fn note_levels(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
+    pub(crate) fn emit_thresholds(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
         let percent = u128::from(self.now.used) * 100 / u128::from(limit.most.max(1));
-        for level in LEVELS.into_iter().filter(|&level| level > self.reached && percent >= u128::from(level)) {
+        for level in THRESHOLDS.into_iter().filter(|&level| level > self.reached && percent >= u128::from(level)) {
             effects.push(Effect::QuotaReached {
                 scope,
                 kind: self.kind,
@@ -158,13 +158,13 @@ impl Quota {
                 most: limit.most,
             });
         }
-        self.reached = LEVELS.into_iter().filter(|&level| percent >= u128::from(level)).fold(self.reached, u8::max);
+        self.reached = THRESHOLDS.into_iter().filter(|&level| percent >= u128::from(level)).fold(self.reached, u8::max);
     }
 
     /// Marks the highest threshold as reached regardless of usage, because a request was rejected for insufficient
     /// quota.
-    pub(crate) fn exhausted(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
-        self.reached = LEVELS[2];
+    pub(crate) fn mark_exhausted(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
+        self.reached = THRESHOLDS[2];
         if scope.kind != ScopeKind::Session {
             let window = self.now.index;
             let used = self.now.used;
@@ -172,7 +172,7 @@ impl Quota {
                 scope,
                 kind: self.kind,
                 window,
-                percent: LEVELS[2],
+                percent: THRESHOLDS[2],
                 used,
                 most: limit.most,
             });
@@ -181,17 +181,17 @@ impl Quota {
 
     /// Returns whether the highest threshold was reached in the current window.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.reached >= LEVELS[2]
+        self.reached >= THRESHOLDS[2]
     }
 
     /// Clears the reached thresholds because the quota might now allow more usage.
-    pub(crate) fn reopen(&mut self) {
+    pub(crate) fn reset_thresholds(&mut self) {
         self.reached = 0;
     }
 
     /// Returns whether the quota is in the current window.
-    pub(crate) fn is_present(&self, windows: Windows) -> bool {
-        self.now.index == windows.of(self.kind)
+    pub(crate) fn is_current(&self, windows: Windows) -> bool {
+        self.now.index == windows.get(self.kind)
     }
 
     /// Returns whether both open windows would have no usage and no holds if the quota were advanced to `windows`.
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn repricing_affects_only_the_two_open_windows() {
-        let mut quota = Quota::new(QuotaWindow::Day.money(), Windows { day: 100, ..Windows::default() });
+        let mut quota = Quota::new(QuotaWindow::Day.budget(), Windows { day: 100, ..Windows::default() });
         quota.settle(100, 0, 50);
         let done = [(100, -20), (99, 7), (99, 1), (98, 5), (101, 5)].map(|(day, delta)| quota.reprice(day, delta));
         assert_eq!(done, [true, true, true, false, false]);

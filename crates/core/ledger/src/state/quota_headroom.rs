@@ -7,7 +7,7 @@ use crate::model::{QuotaKind, ScopeKind, TenantLimits};
 
 /// The remaining capacity of a quota in the current window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QuotaRoom {
+pub struct QuotaHeadroom {
     /// The amount that has not been used.
     pub unused: u64,
     /// The part of `unused` that running requests have reserved.
@@ -18,7 +18,7 @@ pub struct QuotaRoom {
     pub is_stopped: bool,
 }
 
-impl QuotaRoom {
+impl QuotaHeadroom {
     /// Returns the amount that a new request can reserve.
     pub fn free(&self) -> u64 {
         self.unused - self.held
@@ -30,7 +30,7 @@ impl State {
     ///
     /// Returns `None` if the tenant has no such quota, or if the tenant is a session that has not started in this
     /// node's ledger yet.
-    pub fn quota_room(&self, limits: &TenantLimits, kind: QuotaKind) -> Option<QuotaRoom> {
+    pub fn quota_headroom(&self, limits: &TenantLimits, kind: QuotaKind) -> Option<QuotaHeadroom> {
         if limits.scope.kind == ScopeKind::Session && !self.tenants.contains_key(&limits.scope) {
             return None;
         }
@@ -39,11 +39,11 @@ impl State {
         let (unused, held) = match tenant.limits.quotas.get(kind) {
             Some(limit) => {
                 let (used, held) = tenant.quota(kind).map_or((0, 0), |quota| (quota.now.used, quota.now.pending));
-                (tenant.most(kind, limit).saturating_sub(used), held)
+                (tenant.effective_limit(kind, limit).saturating_sub(used), held)
             }
             None if is_stopped => (0, 0),
             None => return None,
         };
-        Some(QuotaRoom { unused, held: held.min(unused), renewed: tenant.next_window(kind), is_stopped })
+        Some(QuotaHeadroom { unused, held: held.min(unused), renewed: tenant.next_window(kind), is_stopped })
     }
 }

@@ -10,13 +10,14 @@ mod row;
 
 pub use guarantees::GUARANTEES_MAX;
 use row::Placement;
-pub(crate) use row::Room;
+pub(crate) use row::ReplicaCapacity;
 pub use row::{ReplicaRow, ReplicaStatus};
 
 use super::State;
 use super::table::Table;
 use crate::entry::{
-    End, Guarantee, Hold, LeaseId, Outcome, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaTerms,
+    Guarantee, Hold, LeaseId, Outcome, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaSettings,
+    ReservationEnd,
 };
 use crate::model::{Incarnation, NodeId, PoolId, Spend, Tenants};
 use crate::time::{LEASE_US, Stamp};
@@ -28,7 +29,7 @@ use std::sync::Arc;
 pub const REPLICAS_MAX: usize = 256;
 
 /// The smoothing factor of the moving averages in `Usual`. Each new request has a weight of `1 / MEMORY`.
-const MEMORY: u64 = 32;
+const SMOOTHING_FACTOR: u64 = 32;
 
 /// The ID of a request, which consists of its node, incarnation and sequence number.
 pub(crate) type RequestKey = (NodeId, Incarnation, u64);
@@ -44,7 +45,7 @@ pub struct Replicas {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSet {
     /// The settings for all of the model's replicas.
-    pub terms: ReplicaTerms,
+    pub terms: ReplicaSettings,
     /// The replicas by ID.
     pub rows: BTreeMap<ReplicaId, ReplicaRow>,
     /// The error from the last discovery attempt, if it failed.
@@ -59,24 +60,24 @@ pub struct ReplicaSet {
     last_placed: Option<Stamp>,
     /// The slot count of the most recently ready replica, for use while no replica is available.
     last_slots: u64,
-    usual: Usual,
+    usual: RequestAverages,
 }
 
 /// Exponentially decaying sums over completed requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Usual {
+pub(crate) struct RequestAverages {
     requests: u64,
     took_us: u64,
     output_tokens: u64,
 }
 
-impl Usual {
+impl RequestAverages {
     /// Adds a completed request. Requests are counted in thousandths, so that the count decays like the other sums.
-    fn note(&mut self, took_us: u64, output_tokens: u64) {
+    fn record(&mut self, took_us: u64, output_tokens: u64) {
         for (sum, more) in
             [(&mut self.requests, 1_000), (&mut self.took_us, took_us), (&mut self.output_tokens, output_tokens)]
         {
-            *sum = (*sum - *sum / MEMORY).saturating_add(more);
+            *sum = (*sum - *sum / SMOOTHING_FACTOR).saturating_add(more);
         }
     }
 
@@ -86,7 +87,7 @@ impl Usual {
     }
 
     /// Returns the estimated number of output tokens that a request has generated after `age_us`.
-    fn written_in(&self, age_us: u64) -> u64 {
+    fn output_tokens_after(&self, age_us: u64) -> u64 {
         age_us.saturating_mul(self.output_tokens).checked_div(self.took_us).unwrap_or(0)
     }
 }
@@ -101,7 +102,7 @@ impl Replicas {
         let (pool, id) = self.placed.remove(&key)?;
         let set = self.sets.get_mut(&pool)?;
         let placement = set.rows.get_mut(&id)?.release(key)?;
-        set.drop_left();
+        set.remove_drained();
         Some((set, placement))
     }
 }
@@ -112,11 +113,11 @@ impl ReplicaSet {
         self.rows.iter().filter(|(_, row)| row.status == ReplicaStatus::Ready).map(|(&id, row)| (id, row))
     }
 
-    pub(crate) fn usual(&self) -> Usual {
+    pub(crate) fn averages(&self) -> RequestAverages {
         self.usual
     }
 
-    fn find(&mut self, addresses: &[Arc<str>]) {
+    fn sync_addresses(&mut self, addresses: &[Arc<str>]) {
         let mut new: BTreeSet<&Arc<str>> = addresses.iter().take(REPLICAS_MAX).collect();
         for row in self.rows.values_mut() {
             match (new.remove(&row.address), row.status) {
@@ -130,10 +131,10 @@ impl ReplicaSet {
             self.last_id = self.last_id.wrapping_add(1);
             self.rows.insert(ReplicaId(self.last_id), ReplicaRow::new(address.clone()));
         }
-        self.drop_left();
+        self.remove_drained();
     }
 
-    fn drop_left(&mut self) {
+    fn remove_drained(&mut self) {
         self.rows.retain(|_, row| row.status != ReplicaStatus::Leaving || !row.placements.is_empty());
     }
 
@@ -147,7 +148,7 @@ impl ReplicaSet {
 
 impl State {
     /// Returns a model's replicas, if the ledger has a record of them.
-    pub fn replicas_of(&self, pool: &str) -> Option<&ReplicaSet> {
+    pub fn replica_set(&self, pool: &str) -> Option<&ReplicaSet> {
         self.replicas.sets.get(self.names.get(pool)?)
     }
 
@@ -168,7 +169,7 @@ impl State {
     }
 
     /// Returns the pool and replica on which a request from the given process is placed.
-    pub(crate) fn replica_of(&self, who: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
+    pub(crate) fn assigned_replica(&self, who: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
         self.replicas.placed.get(&(who.node, who.incarnation, seq)).copied()
     }
 
@@ -181,10 +182,10 @@ impl State {
         short: &mut BTreeSet<PoolId>,
     ) -> Outcome {
         // A duplicate operation returns the original placement, even if it specifies another replica.
-        let known = self.replica_of(who, seq).map(|(_, replica)| replica);
+        let known = self.assigned_replica(who, seq).map(|(_, replica)| replica);
         let has_room = |set: &ReplicaSet| {
             let row = set.rows.get(&replica).filter(|row| row.status == ReplicaStatus::Ready);
-            row.is_some_and(|row| row.room(&set.terms).takes(need.tokens()))
+            row.is_some_and(|row| row.capacity(&set.terms).can_admit(need.tokens()))
         };
         if known.is_none() && !self.replicas.sets.get(&pool).is_some_and(has_room) {
             short.insert(pool);
@@ -202,15 +203,15 @@ impl State {
     }
 
     /// Releases a request's capacity on its replica, if the request was placed.
-    pub(super) fn end_placement(&mut self, who: LeaseId, end: End) {
+    pub(super) fn end_placement(&mut self, who: LeaseId, end: ReservationEnd) {
         let Some((set, placement)) = self.replicas.release((who.node, who.incarnation, end.seq)) else { return };
         if let Some(used) = end.used.filter(|used| used.tokens > 0) {
-            set.usual.note(self.stamp.0.saturating_sub(placement.since.0), used.output_tokens);
+            set.usual.record(self.stamp.0.saturating_sub(placement.since.0), used.output_tokens);
         }
     }
 
     /// Releases the placements of a process whose connections are closed, because engines abort such requests.
-    pub(super) fn lose_placements(&mut self, node: NodeId, incarnation: Incarnation) {
+    pub(super) fn release_placements(&mut self, node: NodeId, incarnation: Incarnation) {
         let placed = self.replicas.placed.range((node, incarnation, 0)..=(node, incarnation, u64::MAX));
         for key in placed.map(|(&key, _)| key).collect::<Vec<_>>() {
             self.replicas.release(key);
@@ -228,11 +229,11 @@ impl State {
         match change {
             ReplicaChange::Found { terms, addresses, problem } => {
                 (set.terms, set.problem) = (*terms, problem.clone());
-                set.find(addresses);
+                set.sync_addresses(addresses);
             }
             ReplicaChange::Checked(check) => self.check_replica(pool, check),
             ReplicaChange::Wanted { replicas, waiting } => (set.wanted, set.waiting) = (*replicas, *waiting),
-            ReplicaChange::Guarantee(guarantee) => return set.guarantee(*guarantee, self.windows.quarter),
+            ReplicaChange::Guarantee(guarantee) => return set.set_guarantee(*guarantee, self.windows.quarter),
         }
         Outcome::Done
     }
@@ -259,7 +260,7 @@ impl State {
         let Some(row) = set.rows.get_mut(&check.replica) else { return };
         match &check.found {
             Ok(reading) => {
-                row.hear(*reading, (check.began, ended_since), &set.terms, set.usual);
+                row.apply_metrics(*reading, (check.began, ended_since), &set.terms, set.usual);
                 set.last_slots = row.slots;
             }
             Err(problem) => row.fail(problem.clone()),

@@ -5,22 +5,22 @@ use super::State;
 use super::node::Reservation;
 use super::tenant::Tenant;
 use crate::entry::{Amounts, Hold, LeaseId, Outcome};
-use crate::model::{CallerAmounts, Counted, PoolId, QuotaUnit, ScopeKind, Spend, TenantLimits, Tenants};
+use crate::model::{CallerAmounts, CountedQuotas, PoolId, QuotaUnit, ScopeKind, Spend, TenantLimits, Tenants};
 use std::collections::BTreeSet;
 
 impl State {
     /// Leases units of a pool to a node if the pool has them available (L1, L3).
     pub(crate) fn grant(&mut self, who: LeaseId, id: PoolId, amounts: Amounts) -> Outcome {
-        if self.nodes.get(&who.node).is_none_or(|row| row.who(who.node) != who || row.is_leaving()) {
+        if self.nodes.get(&who.node).is_none_or(|row| row.lease_id(who.node) != who || row.is_leaving()) {
             return Outcome::Nothing;
         }
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(self.stamp, self.rules);
-        if pool.lease_of(who).permits_unsettled || pool.is_resting() || !pool.covers(amounts) {
+        if pool.lease_mut(who).permits_unsettled || pool.is_backing_off() || !pool.covers(amounts) {
             return Outcome::Short;
         }
         pool.take(amounts);
-        pool.lease_of(who).grant(amounts);
+        pool.lease_mut(who).grant(amounts);
         Outcome::Done
     }
 
@@ -34,7 +34,7 @@ impl State {
         tenants: &Tenants,
         short: &mut BTreeSet<PoolId>,
     ) -> Outcome {
-        let Some(row) = self.nodes.get(&who.node).filter(|row| row.who(who.node) == who && !row.fenced) else {
+        let Some(row) = self.nodes.get(&who.node).filter(|row| row.lease_id(who.node) == who && !row.fenced) else {
             return Outcome::Stale(self.nodes.get(&who.node).map(|row| row.epoch));
         };
         // A duplicate operation reserves nothing. It returns the original hold until the node starts the request, and
@@ -49,33 +49,33 @@ impl State {
         // The pool is checked first, because a request that does not fit the pool waits without reserving anything.
         // Once a pool has insufficient capacity, a smaller request later in the same entry must not overtake the queue.
         let now = self.stamp;
-        let rules = self.rules_in_force();
+        let rules = self.active_rules();
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(now, rules);
         let amounts = pool.cost(spend);
-        if short.contains(&id) || pool.rests_until(now, rules).is_some() || !pool.lets_through(amounts, rules) {
+        if short.contains(&id) || pool.backoff_until(now, rules).is_some() || !pool.can_admit(amounts, rules) {
             short.insert(id);
             return Outcome::Short;
         }
-        if let Some(refused) = self.tenants_refuse(CallerAmounts::request(spend), tenants) {
+        if let Some(refused) = self.check_tenants(CallerAmounts::request(spend), tenants) {
             return refused;
         }
 
         // Every limit has capacity, so reserve from all of them. From release 3, the request's units of its caller's
         // rate limits are leased until the node starts the request.
         let rates_leased = self.has_release(3);
-        let reservation = self.take_of(who, CallerAmounts::request(spend), tenants, rates_leased);
+        let reservation = self.reserve_caller_limits(who, CallerAmounts::request(spend), tenants, rates_leased);
         if let Some(pool) = self.pools.get_mut(&id) {
             pool.take(amounts);
             pool.attached_permits += amounts.permits;
-            pool.end_rest(now);
+            pool.advance_backoff(now);
         }
-        self.open(who, seq, Reservation { pool: id, amounts, attached: true, rates_leased, ..reservation })
+        self.open_reservation(who, seq, Reservation { pool: id, amounts, attached: true, rates_leased, ..reservation })
     }
 
     /// Reserves amounts that the caller's limits have already allowed, without taking any pool units. If `is_lent` is
     /// set, rate units are leased instead of spent.
-    pub(super) fn take_of(
+    pub(super) fn reserve_caller_limits(
         &mut self,
         who: LeaseId,
         amounts: CallerAmounts,
@@ -117,7 +117,7 @@ impl State {
     /// might have.
     ///
     /// Until then, the units occupy their buckets (rule a), because the leader's reply can be delayed.
-    pub(super) fn start(&mut self, reservation: &mut Reservation) {
+    pub(super) fn start_reservation(&mut self, reservation: &mut Reservation) {
         if !std::mem::take(&mut reservation.rates_leased) {
             return;
         }
@@ -133,7 +133,7 @@ impl State {
         }
     }
 
-    pub(super) fn open(&mut self, who: LeaseId, seq: u64, reservation: Reservation) -> Outcome {
+    pub(super) fn open_reservation(&mut self, who: LeaseId, seq: u64, reservation: Reservation) -> Outcome {
         let hold = reservation.hold();
         if let Some(row) = self.nodes.get_mut(&who.node) {
             row.open.insert(seq, Box::new(reservation));
@@ -141,10 +141,10 @@ impl State {
         Outcome::Reserved(hold)
     }
 
-    pub(super) fn tenants_refuse(&mut self, amounts: CallerAmounts, tenants: &Tenants) -> Option<Outcome> {
-        let rules = self.rules_in_force();
+    pub(super) fn check_tenants(&mut self, amounts: CallerAmounts, tenants: &Tenants) -> Option<Outcome> {
+        let rules = self.active_rules();
         tenants.iter().find_map(|limits| {
-            let (dimension, retry) = self.tenant(limits).refuses(amounts, CallerAmounts::default(), rules)?;
+            let (dimension, retry) = self.tenant(limits).rejecting_limit(amounts, CallerAmounts::default(), rules)?;
             Some(Outcome::Refused { scope: limits.scope, dimension, retry })
         })
     }
@@ -153,8 +153,8 @@ impl State {
     pub(crate) fn tenant(&mut self, limits: &TenantLimits) -> &mut Tenant {
         // Limits are large and few tenants have schedules, so the limits are copied only for tenants that do.
         let ruled;
-        let limits = if self.time_rules.knows(limits.scope) {
-            ruled = self.time_rules.binding(limits);
+        let limits = if self.time_rules.has_tenant(limits.scope) {
+            ruled = self.time_rules.resolve_limits(limits);
             &ruled
         } else {
             limits
@@ -162,7 +162,7 @@ impl State {
         let windows = self.windows;
         let now = self.stamp;
         let mark = self.reserved;
-        let rules = self.rules_in_force();
+        let rules = self.active_rules();
         let tenant = self.tenants.or_insert_with(limits.scope, || Tenant::new(*limits, windows, now, mark));
         tenant.touch(Some(limits), windows, now, mark, rules);
         tenant
@@ -172,9 +172,9 @@ impl State {
 impl Reservation {
     pub(crate) fn hold(&self) -> Hold {
         let tenants = !self.tenants.is_empty();
-        let mut counted = Counted::default();
+        let mut counted = CountedQuotas::default();
         for hold in &self.tenants {
-            hold.quotas.count_in(hold.scope, &mut counted);
+            hold.quotas.add_to(hold.scope, &mut counted);
         }
         Hold {
             amounts: self.amounts,
@@ -184,7 +184,7 @@ impl Reservation {
             session_left: self.session_left,
             slot: self.slot,
             counted,
-            slice: self.slice.map(|_| self.lent()),
+            slice: self.slice.map(|_| self.lent_amounts()),
             replica: None,
         }
     }

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 /// The revoked credentials, each with the last day to keep its revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Revoked {
+pub(crate) struct Revocations {
     pub(crate) rows: Table<Credential, u64, 6>,
     /// A counter that increases whenever the rows change.
     pub(crate) version: u64,
 }
 
-impl Revoked {
+impl Revocations {
     /// Revokes a credential until the latest day that any operation has specified. A revocation cannot be undone.
     pub(crate) fn revoke(&mut self, credential: Credential, until_day: u64) -> Outcome {
         let known = self.rows.get(&credential).copied();
@@ -31,7 +31,7 @@ impl Revoked {
     }
 
     /// Removes the revocations whose last day is before `today`.
-    pub(crate) fn forget_before(&mut self, today: u64) {
+    pub(crate) fn prune_before(&mut self, today: u64) {
         let before = self.rows.len();
         self.rows.retain(|_, &until_day| until_day >= today);
         self.version += u64::from(self.rows.len() < before);

@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The number of days for which a session's usage is kept after its last request.
-const KEPT_DAYS: u64 = 7;
+const RETENTION_DAYS: u64 = 7;
 
 /// The number of additional days for which the name of a stopped or exhausted session stays blocked.
-const ENDED_DAYS: u64 = 365;
+const NAME_BLOCKED_DAYS: u64 = 365;
 
 /// The number of subagent sessions allowed for each session that a key can start per day. Further subagents count only
 /// toward their parent sessions.
-const SUB_AGENTS: u64 = 10;
+const SUB_AGENTS_PER_SESSION: u64 = 10;
 
 /// The maximum nesting depth of sessions. Deeper sessions count toward the deepest allowed session.
 const DEPTH_MAX: usize = 8;
@@ -46,11 +46,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(super) fn on(day: u64) -> Self {
+    pub(super) fn for_day(day: u64) -> Self {
         Self { last_day: day, ..Self::default() }
     }
 
-    pub(super) fn note_request(&mut self, windows: Windows) {
+    pub(super) fn record_request(&mut self, windows: Windows) {
         self.last_day = windows.day;
     }
 
@@ -59,14 +59,14 @@ impl Session {
     }
 
     /// Returns the session's effective lifetime limit for a quota.
-    pub(super) fn most(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
-        let place = usize::from(kind.is_money());
+    pub(super) fn effective_limit(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
+        let place = usize::from(kind.is_budget());
         self.asked[place].map_or(limit.most, |asked| asked.min(limit.most)).saturating_add(self.added[place])
     }
 
     /// Returns whether the session's retention period has passed since its last request (rule o).
-    pub(super) fn is_over(&self, windows: Windows, rules: Rules) -> bool {
-        !rules.sessions_are_kept || windows.day > self.last_day + KEPT_DAYS
+    pub(super) fn is_expired(&self, windows: Windows, rules: Rules) -> bool {
+        !rules.sessions_are_kept || windows.day > self.last_day + RETENTION_DAYS
     }
 }
 
@@ -112,8 +112,8 @@ impl State {
     }
 
     /// Returns whether the key can start another session today, according to this node's ledger.
-    pub fn may_begin_session(&self, scope: Scope, is_sub_agent: bool, per_day: u64) -> bool {
-        let (place, most) = room(is_sub_agent, per_day);
+    pub fn can_start_session(&self, scope: Scope, is_sub_agent: bool, per_day: u64) -> bool {
+        let (place, most) = daily_limit(is_sub_agent, per_day);
         let shared = self.tenants.get(&scope.shared_session(self.windows.day));
         shared.and_then(|row| row.session.as_deref()).is_none_or(|session| session.others[place] < most)
     }
@@ -126,7 +126,7 @@ impl State {
     /// Returns whether a request was rejected outright in the current window because too little of the quota remained.
     pub fn is_exhausted(&self, scope: Scope, kind: QuotaKind) -> bool {
         let quota = self.tenants.get(&scope).and_then(|tenant| tenant.quota(kind));
-        quota.is_some_and(|quota| quota.is_present(self.windows) && quota.is_exhausted())
+        quota.is_some_and(|quota| quota.is_current(self.windows) && quota.is_exhausted())
     }
 
     /// Returns a view of a session.
@@ -136,7 +136,7 @@ impl State {
 
     /// Returns up to `most` sessions that follow `after`, restricted to one key if `key` is set. A day's shared session
     /// is included only if it was used.
-    pub fn sessions_behind(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
+    pub fn sessions_after(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
         let first = key.map_or([0; 16], |key| Scope::session(key, [0; 8]).id);
         let last = key.map_or([u8::MAX; 16], |key| Scope::session(key, [u8::MAX; 8]).id);
         let scope = |id| Scope { kind: ScopeKind::Session, id };
@@ -151,7 +151,7 @@ impl State {
 
     /// Starts a session unless it has already started. If the key has reached its daily session limit, no session is
     /// created and the requests count toward another session.
-    pub(super) fn begin_session(&mut self, limits: &TenantLimits, start: &SessionStart) -> Outcome {
+    pub(super) fn start_session(&mut self, limits: &TenantLimits, start: &SessionStart) -> Outcome {
         let scope = limits.scope;
         if scope.kind != ScopeKind::Session {
             return Outcome::Nothing;
@@ -159,7 +159,7 @@ impl State {
         if self.has_session_ended(scope) {
             return Outcome::Refused {
                 scope,
-                dimension: Dimension::Quota(QuotaWindow::Total.money()),
+                dimension: Dimension::Quota(QuotaWindow::Total.budget()),
                 retry: Retry::Ended,
             };
         }
@@ -170,7 +170,7 @@ impl State {
         if scope != shared {
             let parent = start.parent.filter(|parent| self.tenants.contains_key(parent));
             let is_deep = parent.is_some_and(|parent| self.session_chain(parent).len() >= DEPTH_MAX);
-            let (place, most) = room(start.parent.is_some(), start.per_day);
+            let (place, most) = daily_limit(start.parent.is_some(), start.per_day);
             let day = self.tenant(&TenantLimits { scope: shared, ..*limits });
             let Some(others) = day.session.as_mut().map(|session| &mut session.others[place]) else {
                 return Outcome::Nothing;
@@ -202,7 +202,7 @@ impl State {
             for (known, more) in session.added.iter_mut().zip(added) {
                 *known = known.saturating_add(more);
             }
-            tenant.quotas.iter_mut().for_each(|quota| quota.reopen());
+            tenant.quotas.iter_mut().for_each(|quota| quota.reset_thresholds());
         }
         Outcome::Done
     }
@@ -212,12 +212,12 @@ impl State {
         let windows = self.windows;
         let rules = self.rules;
         let first = Scope { kind: ScopeKind::Session, id: [0; 16] };
-        let over = self.tenants.range(first..).filter(|(_, tenant)| tenant.is_over(windows, rules));
+        let over = self.tenants.range(first..).filter(|(_, tenant)| tenant.is_expired(windows, rules));
         let over: Vec<(Scope, bool)> = over.map(|(&scope, tenant)| (scope, has_ended(tenant))).collect();
         for (scope, has_ended) in over {
             self.tenants.remove(&scope);
             if has_ended {
-                self.ended_sessions.insert(scope, windows.day + ENDED_DAYS);
+                self.ended_sessions.insert(scope, windows.day + NAME_BLOCKED_DAYS);
             }
         }
         self.ended_sessions.retain(|_, &until_day| until_day >= windows.day);
@@ -241,15 +241,15 @@ impl Scope {
     }
 
     /// Returns the day if this scope is a shared session.
-    fn shared_on(self) -> Option<u64> {
+    fn shared_session_day(self) -> Option<u64> {
         let day = u64::from_be_bytes(*self.id.last_chunk()?);
         (self.kind == ScopeKind::Session && day <= u64::from(u32::MAX)).then_some(day)
     }
 }
 
 /// Returns the index in `Session::others` that counts this type of session, and the daily limit for that type.
-fn room(is_sub_agent: bool, per_day: u64) -> (usize, u64) {
-    if is_sub_agent { (1, per_day.saturating_mul(SUB_AGENTS)) } else { (0, per_day) }
+fn daily_limit(is_sub_agent: bool, per_day: u64) -> (usize, u64) {
+    if is_sub_agent { (1, per_day.saturating_mul(SUB_AGENTS_PER_SESSION)) } else { (0, per_day) }
 }
 
 fn has_ended(tenant: &Tenant) -> bool {
@@ -263,7 +263,7 @@ fn view(scope: Scope, tenant: &Tenant) -> Option<SessionView> {
         scope,
         key: session.key,
         name: session.name.clone(),
-        shared_on: scope.shared_on(),
+        shared_on: scope.shared_session_day(),
         parent: session.parent,
         begun_wall_us: session.begun_wall_us,
         last_day: session.last_day,

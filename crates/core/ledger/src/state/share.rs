@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The period in microseconds over which share rates are expressed. It gives a precision of 0.001 units per minute.
-const PART_US: u64 = 60_000_000_000;
+const RATE_PERIOD_US: u64 = 60_000_000_000;
 
 /// A pool's mode for operating without a majority, and the shares of its owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sharing {
+pub(crate) struct PoolShares {
     /// The mode, or `None` until a mode is first set.
     pub(crate) mode: Option<DegradedMode>,
     /// The percentage of the pool that is divided into shares.
@@ -41,20 +41,20 @@ pub(crate) struct Share {
 /// The maximum capacity that a share can take from a pool. `u64::MAX` means unlimited.
 #[derive(Clone, Copy, Default)]
 struct ShareSize {
-    /// The units per [`PART_US`] and the burst size of each rate limit.
+    /// The units per [`RATE_PERIOD_US`] and the burst size of each rate limit.
     rates: ByRate<[u64; 2]>,
     permits: u64,
 }
 
 impl ShareSize {
-    fn of(owned: Option<PoolLimits>) -> Self {
+    fn from_limits(owned: Option<PoolLimits>) -> Self {
         let Some(owned) = owned else { return Self::default() };
         let bucket =
-            |limit: Option<BucketLimit>| limit.map_or([u64::MAX; 2], |limit| [scaled(limit.rate), limit.burst]);
+            |limit: Option<BucketLimit>| limit.map_or([u64::MAX; 2], |limit| [normalize_rate(limit.rate), limit.burst]);
         Self { rates: owned.rates().map(bucket), permits: owned.concurrent.unwrap_or(u64::MAX) }
     }
 
-    fn with(self, other: Self, join: impl Fn(u64, u64) -> u64) -> Self {
+    fn zip_with(self, other: Self, join: impl Fn(u64, u64) -> u64) -> Self {
         let both = |a: [u64; 2], b: [u64; 2]| [join(a[0], b[0]), join(a[1], b[1])];
         Self {
             rates: std::array::from_fn(|kind| both(self.rates[kind], other.rates[kind])),
@@ -68,12 +68,12 @@ impl ShareSize {
     }
 
     /// Returns `limits` with this share subtracted.
-    fn off(self, limits: PoolLimits) -> PoolLimits {
+    fn subtract_from(self, limits: PoolLimits) -> PoolLimits {
         let bucket = |limit: BucketLimit, shared: [u64; 2]| {
             if shared == [0; 2] {
                 return limit;
             }
-            let rate = Rate { units: scaled(limit.rate).saturating_sub(shared[0]), per_us: PART_US };
+            let rate = Rate { units: normalize_rate(limit.rate).saturating_sub(shared[0]), per_us: RATE_PERIOD_US };
             BucketLimit { rate, burst: limit.burst.saturating_sub(shared[1]) }
         };
         let rates = limits.rates();
@@ -83,12 +83,12 @@ impl ShareSize {
     }
 }
 
-fn scaled(rate: Rate) -> u64 {
-    let units = u128::from(rate.units) * u128::from(PART_US) / u128::from(rate.per_us.max(1));
+fn normalize_rate(rate: Rate) -> u64 {
+    let units = u128::from(rate.units) * u128::from(RATE_PERIOD_US) / u128::from(rate.per_us.max(1));
     u64::try_from(units).unwrap_or(u64::MAX)
 }
 
-impl Sharing {
+impl PoolShares {
     /// Returns the share that a node should own under the current settings.
     fn target(&self, node: NodeId, limits: PoolLimits) -> Option<PoolLimits> {
         if self.mode != Some(DegradedMode::FairShare) || !self.owners.contains(&node) {
@@ -98,7 +98,7 @@ impl Sharing {
         let owners = self.owners.len().max(1) as u128;
         let part = |units: u64| u64::try_from(u128::from(units) * percent / 100 / owners).unwrap_or(u64::MAX);
         let bucket = |limit: BucketLimit| BucketLimit {
-            rate: Rate { units: part(scaled(limit.rate)), per_us: PART_US },
+            rate: Rate { units: part(normalize_rate(limit.rate)), per_us: RATE_PERIOD_US },
             burst: part(limit.burst),
         };
         let rates = limits.rates().map(|limit| limit.map(bucket));
@@ -118,9 +118,9 @@ impl Pool {
     /// Owners in `leaving` receive no share.
     fn reshare(&mut self, index: u64, leaving: &BTreeSet<NodeId>, rules: Rules) -> bool {
         let before = (self.common, self.sharing.clone());
-        let limits = self.in_force();
+        let limits = self.effective_limits();
         let owners = self.sharing.all_owners();
-        let target = |sharing: &Sharing, node: NodeId, limits: PoolLimits| {
+        let target = |sharing: &PoolShares, node: NodeId, limits: PoolLimits| {
             if leaving.contains(&node) { None } else { sharing.target(node, limits) }
         };
 
@@ -130,22 +130,25 @@ impl Pool {
         for &node in &owners {
             let share = self.sharing.shares.get(&node).copied().unwrap_or_default();
             let sizes = [share.held, share.next.and_then(|(_, next)| next), target(&self.sharing, node, limits)];
-            let largest = sizes.into_iter().map(ShareSize::of).fold(ShareSize::default(), |a, b| a.with(b, u64::max));
-            shared = shared.with(largest, u64::saturating_add);
+            let largest = sizes
+                .into_iter()
+                .map(ShareSize::from_limits)
+                .fold(ShareSize::default(), |a, b| a.zip_with(b, u64::max));
+            shared = shared.zip_with(largest, u64::saturating_add);
         }
         if !rules.shares_are_taken_off {
             shared = ShareSize::default();
         }
-        self.set_common(shared.off(limits));
+        self.set_common(shared.subtract_from(limits));
 
         // A smaller share can be announced at any time. A larger share is announced only when all shares fit within the
         // limits and the outstanding leases fit within the reduced common part. An owner's next change starts only
         // after it has acknowledged the previous change.
-        let has_room = shared.is_within(ShareSize::of(Some(limits))) && self.has_room();
+        let has_room = shared.is_within(ShareSize::from_limits(Some(limits))) && self.is_within_common();
         for node in owners {
             let target = target(&self.sharing, node, limits);
             let share = self.sharing.shares.entry(node).or_default();
-            let shrinks = ShareSize::of(target).is_within(ShareSize::of(share.held));
+            let shrinks = ShareSize::from_limits(target).is_within(ShareSize::from_limits(share.held));
             if share.next.is_none() && share.held != target && (shrinks || has_room) {
                 share.next = Some((index, target));
                 if !rules.owners_acknowledge {
@@ -158,7 +161,7 @@ impl Pool {
     }
 
     /// Returns whether any bucket of the common part is nearly empty.
-    fn is_short(&self, now: Stamp) -> bool {
+    fn is_low(&self, now: Stamp) -> bool {
         let limited = self.buckets().into_iter().zip(self.common.rates());
         let mut limited = limited.filter_map(|(bucket, limit)| bucket.zip(limit));
         limited.any(|(bucket, limit)| bucket.level_at(now) <= limit.burst / 4)
@@ -166,7 +169,7 @@ impl Pool {
 
     /// Returns whether the outstanding units and permits fit within the common part. Grants from before the common part
     /// shrank might still be in use.
-    fn has_room(&self) -> bool {
+    fn is_within_common(&self) -> bool {
         let fits = |(bucket, limit): (Option<&super::Bucket>, Option<BucketLimit>)| match (bucket, limit) {
             (Some(bucket), Some(limit)) => bucket.outstanding <= limit.burst,
             _ => true,
@@ -219,15 +222,15 @@ impl State {
             pool.advance(now, rules);
             pool.reshare(index, &leaving, rules)
         };
-        let behind = self.pools.lagging(index, &leaving);
+        let behind = self.pools.pools_to_reshare(index, &leaving);
         self.pools_version += self.pools.change(&behind, advance);
         #[cfg(test)]
-        if rules.owners_acknowledge && self.pools.are_few() {
+        if rules.owners_acknowledge && self.pools.is_small() {
             let mut again = self.pools.clone();
-            let all: Vec<PoolId> = again.shared().map(|(id, _)| id).collect();
+            let all: Vec<PoolId> = again.shared_pools().map(|(id, _)| id).collect();
             assert!(again.change(&all, advance) == 0 && again == self.pools, "a shared pool is stale");
         }
-        self.pools.note_advanced(index, leaving);
+        self.pools.mark_advanced(index, leaving);
     }
 
     /// Returns the share of a pool that a node should use, and the share's version if the node has not acknowledged it
@@ -243,13 +246,13 @@ impl State {
     /// Returns the pools in `fair_share` mode, each with a flag that indicates whether its common part is short of
     /// capacity.
     pub fn shared_pools(&self, now: Stamp) -> Vec<(PoolId, bool)> {
-        let shared = self.pools.shared().filter(|(_, pool)| pool.sharing.mode == Some(DegradedMode::FairShare));
-        shared.map(|(id, pool)| (id, pool.is_short(now))).collect()
+        let shared = self.pools.shared_pools().filter(|(_, pool)| pool.sharing.mode == Some(DegradedMode::FairShare));
+        shared.map(|(id, pool)| (id, pool.is_low(now))).collect()
     }
 
     /// Returns the name, mode and share percentage of each `fair_share` pool whose owners differ from `owners`.
     pub fn owned_by_others(&self, owners: &[NodeId]) -> Vec<(std::sync::Arc<str>, DegradedMode, u8)> {
-        let shared = self.pools.shared().map(|(_, pool)| pool);
+        let shared = self.pools.shared_pools().map(|(_, pool)| pool);
         let shared = shared.filter(|pool| pool.sharing.mode == Some(DegradedMode::FairShare));
         let other = shared.filter(|pool| !pool.sharing.owners.iter().eq(owners.iter()));
         other.map(|pool| (pool.name.clone(), DegradedMode::FairShare, pool.sharing.percent)).collect()

@@ -13,7 +13,7 @@
 use super::State;
 use super::node::{NodeRow, Reservation};
 use super::tenant::{Tenant, TenantHold};
-use crate::entry::{End, LeaseId, Outcome, SliceReduction};
+use crate::entry::{LeaseId, Outcome, ReservationEnd, SliceReduction};
 use crate::model::{CallerAmounts, NodeId, TenantLimits, Tenants};
 use crate::rules::Rules;
 use crate::time::{LEASE_US, Stamp};
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 /// The divisor that limits a slice to a fraction of the remaining quota. As a result, the leader decides on each
 /// request when a quota is nearly exhausted.
-const QUOTA_PART: u64 = 8;
+const QUOTA_DIVISOR: u64 = 8;
 
 /// The capacity that a slice of all of a caller's limits holds in addition to quotas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,8 @@ pub(crate) struct LentSlice {
 impl State {
     /// Atomically reserves a slice of a caller's limits for a node. A duplicate operation returns the same hold.
     pub(crate) fn lend(&mut self, who: LeaseId, seq: u64, amounts: CallerAmounts, tenants: &Tenants) -> Outcome {
-        let Some(row) = self.nodes.get(&who.node).filter(|row| row.who(who.node) == who && !row.is_leaving()) else {
+        let Some(row) = self.nodes.get(&who.node).filter(|row| row.lease_id(who.node) == who && !row.is_leaving())
+        else {
             return Outcome::Nothing;
         };
         if let Some(open) = row.open.get(&seq) {
@@ -47,7 +48,7 @@ impl State {
             return Outcome::Nothing;
         }
         // The ledger might have newer limits than the node, which would then admit requests under the old limits.
-        let is_of_tokens = amounts.is_of_tokens();
+        let is_of_tokens = amounts.is_tokens_only();
         let is_lendable = |limits: &TenantLimits| {
             let known = self.tenant(limits).limits;
             if is_of_tokens { known.has_only_token_quotas() } else { known == *limits && known.is_lendable() }
@@ -55,17 +56,17 @@ impl State {
         if !tenants.iter().all(is_lendable) {
             return Outcome::Nothing;
         }
-        if let Some(refused) = self.tenants_refuse(amounts, tenants) {
+        if let Some(refused) = self.check_tenants(amounts, tenants) {
             return refused;
         }
         let CallerAmounts { requests, permits, .. } = amounts;
         let slice = LentSlice { requests, permits, overrun: 0, is_leased: true };
-        let reservation = self.take_of(who, amounts, tenants, !is_of_tokens);
-        self.open(who, seq, Reservation { slice: (!is_of_tokens).then_some(slice), ..reservation })
+        let reservation = self.reserve_caller_limits(who, amounts, tenants, !is_of_tokens);
+        self.open_reservation(who, seq, Reservation { slice: (!is_of_tokens).then_some(slice), ..reservation })
     }
 
     /// Releases the part of a slice that a node has returned. An outdated report changes nothing.
-    pub(super) fn lower(&mut self, row: &mut NodeRow, lowered: SliceReduction) {
+    pub(super) fn reduce_slice(&mut self, row: &mut NodeRow, lowered: SliceReduction) {
         let Some(reservation) = row.open.get_mut(&lowered.seq) else { return };
         self.lower_rates(reservation, lowered);
         for hold in &mut reservation.tenants {
@@ -77,7 +78,7 @@ impl State {
     }
 
     /// Settles a slice's rate units and permits after all of its requests have ended, or when the slice was void.
-    pub(super) fn end_slice(&mut self, reservation: &mut Reservation, end: End) {
+    pub(super) fn end_slice(&mut self, reservation: &mut Reservation, end: ReservationEnd) {
         let (Some(slice), Some(hold)) = (reservation.slice, reservation.tenants.first()) else { return };
         let used = end.used.unwrap_or_default().tokens;
         // Usage in excess of the slice is an overrun. Part of the overrun might already have been reported.
@@ -93,7 +94,8 @@ impl State {
             let Some(slice) = reservation.slice else { continue };
             row.is_silent |= slice.permits > 0;
             if slice.is_leased {
-                let all = if self.rules.expired_units_burn { reservation.lent() } else { CallerAmounts::default() };
+                let all =
+                    if self.rules.expired_units_burn { reservation.lent_amounts() } else { CallerAmounts::default() };
                 let amounts = CallerAmounts { permits: slice.permits, ..all };
                 self.lower_rates(reservation, SliceReduction { seq, amounts, overrun: slice.overrun });
             }
@@ -102,8 +104,8 @@ impl State {
 
     /// Releases the slice permits of nodes that have been unresponsive for so long that none of their requests can
     /// still be running.
-    pub(super) fn free_silent(&mut self) {
-        let is_due = |row: &NodeRow| self.silent_due(row).is_some_and(|due| due <= self.stamp);
+    pub(super) fn free_unresponsive(&mut self) {
+        let is_due = |row: &NodeRow| self.permit_release_time(row).is_some_and(|due| due <= self.stamp);
         let due: Vec<NodeId> = self.nodes.iter().filter(|(_, row)| is_due(row)).map(|(&node, _)| node).collect();
         for node in due {
             let Some(mut row) = self.nodes.remove(&node) else { continue };
@@ -121,7 +123,7 @@ impl State {
 
     /// Returns the time at which an unresponsive node's slice permits are released, or `None` if it holds no such
     /// permits.
-    pub(super) fn silent_due(&self, row: &NodeRow) -> Option<Stamp> {
+    pub(super) fn permit_release_time(&self, row: &NodeRow) -> Option<Stamp> {
         let longest = || self.pools.values().map(|pool| pool.request_us_max).max().unwrap_or(0);
         row.is_silent.then(|| Stamp(row.renewed.0.saturating_add(LEASE_US).saturating_add(longest())))
     }
@@ -136,7 +138,7 @@ impl State {
         now: Stamp,
     ) -> CallerAmounts {
         let tenant = self.tenant_at(limits, now);
-        tenant.lendable(wanted, take, self.rules_in_force())
+        tenant.lendable(wanted, take, self.active_rules())
     }
 
     fn lower_rates(&mut self, reservation: &mut Reservation, lowered: SliceReduction) {
@@ -159,7 +161,7 @@ impl State {
 
 impl Reservation {
     /// Returns the amounts that the reservation holds, assuming that it is a slice.
-    pub(super) fn lent(&self) -> CallerAmounts {
+    pub(super) fn lent_amounts(&self) -> CallerAmounts {
         let spend = self.tenants.first().map(|hold| hold.spend).unwrap_or_default();
         let slice = self.slice.unwrap_or_default();
         CallerAmounts { spend, requests: slice.requests, permits: slice.permits }
@@ -187,7 +189,7 @@ impl Tenant {
             if slice.is_leased {
                 bucket.mark = mark;
                 bucket.spend(held - unused);
-                bucket.give_back(unused);
+                bucket.release(unused);
             } else if unused > 0 {
                 bucket.refund(hold.mark, unused, rules);
             }
@@ -203,10 +205,10 @@ impl Tenant {
 
     /// Reduces the quota that a slice holds.
     fn lower_quotas(&mut self, hold: &mut TenantHold, most: crate::model::Spend) {
-        let kept = hold.spend.at_most(most);
+        let kept = hold.spend.cap_at(most);
         for quota in &mut self.quotas {
             if let Some(window) = hold.quotas.window(quota.kind) {
-                let given_back = quota.kind.of(hold.spend) - quota.kind.of(kept);
+                let given_back = quota.kind.units(hold.spend) - quota.kind.units(kept);
                 quota.settle(window, given_back, 0);
             }
         }
@@ -223,21 +225,25 @@ impl Tenant {
     /// Returns how much of `wanted` can be lent in addition to `take`, the amount that other operations reserve.
     fn lendable(&self, wanted: CallerAmounts, take: CallerAmounts, rules: Rules) -> CallerAmounts {
         // For a slice of only quota tokens, the node expects either the full requested amount or nothing.
-        if wanted.is_of_tokens() {
-            let many = CallerAmounts::tokens(wanted.spend.tokens.saturating_mul(QUOTA_PART));
-            return if self.refuses(many, take, rules).is_none() { wanted } else { CallerAmounts::default() };
+        if wanted.is_tokens_only() {
+            let many = CallerAmounts::tokens(wanted.spend.tokens.saturating_mul(QUOTA_DIVISOR));
+            return if self.rejecting_limit(many, take, rules).is_none() { wanted } else { CallerAmounts::default() };
         }
         let hard = self.limits.quotas.iter().filter(|(_, limit)| !limit.soft);
         let of_quotas = hard.fold(wanted, |amounts, (kind, limit)| {
-            let taken = self.quota(kind).map_or(0, super::quota::Quota::taken).saturating_add(kind.of_all(take));
-            amounts.within(|amounts| kind.of_all(amounts), self.most(kind, limit).saturating_sub(taken) / QUOTA_PART)
+            let taken =
+                self.quota(kind).map_or(0, super::quota::Quota::committed_usage).saturating_add(kind.total_units(take));
+            amounts.scale_to_fit(
+                |amounts| kind.total_units(amounts),
+                self.effective_limit(kind, limit).saturating_sub(taken) / QUOTA_DIVISOR,
+            )
         });
         let of_rates = [
             (self.tokens.as_ref(), (|amounts| amounts.spend.tokens) as fn(CallerAmounts) -> u64),
             (self.requests.as_ref(), |amounts| amounts.requests),
         ];
         let amounts = of_rates.into_iter().fold(of_quotas, |amounts, (bucket, unit)| {
-            bucket.map_or(amounts, |bucket| amounts.within(unit, bucket.lendable().saturating_sub(unit(take))))
+            bucket.map_or(amounts, |bucket| amounts.scale_to_fit(unit, bucket.lendable().saturating_sub(unit(take))))
         });
         let permits = self.limits.concurrent.map_or(amounts.permits, |most| {
             let lost: u64 = self.lost.iter().map(|&(_, permits)| permits).sum();

@@ -150,7 +150,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
     }
 
     /// Hashes the touched rows and caches the results, so that the next sum does not need to hash them.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn cache_hashes(&mut self) {
         for key in std::mem::take(&mut self.touched) {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
             let hash = hash(N, &key, &slot.row);
@@ -250,7 +250,7 @@ mod tests {
                     3 => table.values_mut().for_each(|row| *row += value),
                     4 => table.retain(|_, row| *row != value),
                     5 => *table.or_insert_with(key, || 9) += value,
-                    _ => table.settle(),
+                    _ => table.cache_hashes(),
                 }
                 prop_assert_eq!(table.sum(), anew(&table));
                 prop_assert!(table.is_intact());
@@ -262,7 +262,7 @@ mod tests {
     fn an_untracked_row_change_is_detected() {
         let mut table = Small::default();
         (0..5).for_each(|key| _ = table.insert(key, 7));
-        table.settle();
+        table.cache_hashes();
         let before = table.sum();
         table.slots.get_mut(&3).unwrap().row ^= 1;
         assert!(!table.is_intact());

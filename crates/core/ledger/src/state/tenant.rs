@@ -84,7 +84,7 @@ impl Tenant {
             lost: Vec::new(),
             quotas: limits.quotas.iter().map(|(kind, _)| Quota::new(kind, limits.windows(windows))).collect(),
             set_on: None,
-            session: (limits.scope.kind == ScopeKind::Session).then(|| Box::new(Session::on(windows.day))),
+            session: (limits.scope.kind == ScopeKind::Session).then(|| Box::new(Session::for_day(windows.day))),
         }
     }
 
@@ -94,11 +94,11 @@ impl Tenant {
     }
 
     fn buckets_mut(&mut self) -> ByRate<Option<&mut Bucket>> {
-        self.places().map(Option::as_mut)
+        self.bucket_fields_mut().map(Option::as_mut)
     }
 
     /// Returns mutable references to the bucket fields, including the fields that are `None`.
-    fn places(&mut self) -> ByRate<&mut Option<Bucket>> {
+    fn bucket_fields_mut(&mut self) -> ByRate<&mut Option<Bucket>> {
         [&mut self.tokens, &mut self.requests, &mut self.input_tokens, &mut self.output_tokens]
     }
 
@@ -117,7 +117,7 @@ impl Tenant {
             bucket.advance(now, rules);
         }
         let known = self.limits.rates();
-        for (bucket, limit) in self.places().into_iter().zip(known) {
+        for (bucket, limit) in self.bucket_fields_mut().into_iter().zip(known) {
             bucket.take_if(|bucket| limit.is_none() && bucket.outstanding == 0);
         }
         if let Some(limits) = limits {
@@ -129,7 +129,7 @@ impl Tenant {
         // Nodes can send older copies of the limits for a while, so only a newer version is adopted.
         let is_newer = |limits: &&TenantLimits| {
             limits.is_newer_than(self.limits.version)
-                || rules.large_requests_go && limits.bursts_more_than(&self.limits)
+                || rules.large_requests_go && limits.has_larger_burst(&self.limits)
         };
         let Some(limits) = limits.filter(is_newer) else { return };
         let before = std::mem::replace(&mut self.limits, *limits);
@@ -138,14 +138,14 @@ impl Tenant {
         let is_session = limits.scope.kind == ScopeKind::Session;
         let is_changed = |kind| is_session || before.quotas.get(kind) != limits.quotas.get(kind);
         let totals = self.quotas.iter_mut().filter(|quota| quota.kind.is_total());
-        totals.filter(|quota| is_changed(quota.kind)).for_each(Quota::reopen);
+        totals.filter(|quota| is_changed(quota.kind)).for_each(Quota::reset_thresholds);
         // A quota whose limit is removed keeps its usage, because it might be limited again in the same window.
         for (kind, _) in limits.quotas.iter() {
             if self.quota(kind).is_none() {
                 self.quotas.push(Quota::new(kind, windows));
             }
         }
-        for (bucket, limit) in self.places().into_iter().zip(limits.rates()) {
+        for (bucket, limit) in self.bucket_fields_mut().into_iter().zip(limits.rates()) {
             match (bucket.as_mut(), limit) {
                 (Some(bucket), Some(limit)) => bucket.set_limit(limit),
                 // Keep the bucket of a removed limit until nodes have returned its leased units.
@@ -157,25 +157,25 @@ impl Tenant {
 
     /// Returns the limit that rejects a request or slice of `amounts`, and the time to retry. Returns `None` if the
     /// amounts fit in addition to the `queued` amounts.
-    pub(crate) fn refuses(
+    pub(crate) fn rejecting_limit(
         &self,
         amounts: CallerAmounts,
         queued: CallerAmounts,
         rules: Rules,
     ) -> Option<(Dimension, Retry)> {
         if self.session.as_deref().is_some_and(Session::is_stopped) {
-            return Some((Dimension::Quota(QuotaWindow::Total.money()), Retry::Ended));
+            return Some((Dimension::Quota(QuotaWindow::Total.budget()), Retry::Ended));
         }
         // Quotas are checked first because they have the longest wait. After a shorter wait, the request would be
         // rejected again. A request that consumes none of a quota passes even if that quota is exhausted.
-        let hard = self.limits.quotas.iter().filter(|&(kind, limit)| !limit.soft && kind.of_all(amounts) > 0);
+        let hard = self.limits.quotas.iter().filter(|&(kind, limit)| !limit.soft && kind.total_units(amounts) > 0);
         let mut held_up = None;
         for (kind, limit) in hard {
             let (used, held) = self.quota(kind).map_or((0, 0), |quota| (quota.now.used, quota.now.pending));
             // The maximum usage of running requests counts as used (rule m).
-            let held = if rules.holds_count { held.saturating_add(kind.of_all(queued)) } else { 0 };
-            let wanted = used.saturating_add(kind.of_all(amounts));
-            let most = self.most(kind, limit);
+            let held = if rules.holds_count { held.saturating_add(kind.total_units(queued)) } else { 0 };
+            let wanted = used.saturating_add(kind.total_units(amounts));
+            let most = self.effective_limit(kind, limit);
             if wanted > most {
                 return Some((kind.dimension(), self.next_window(kind)));
             }
@@ -206,9 +206,9 @@ impl Tenant {
             let dimension = Dimension::RATES[kind];
             let cost = costs[kind];
             let wanted = cost.saturating_add(queued[kind]);
-            if !(bucket.covers(wanted) || queued[kind] == 0 && bucket.lets_through(cost, rules)) {
+            if !(bucket.covers(wanted) || queued[kind] == 0 && bucket.can_admit(cost, rules)) {
                 let most = if rules.large_requests_go { bucket.limit.request_max() } else { bucket.limit.burst };
-                let retry = match bucket.has(wanted, rules) {
+                let retry = match bucket.admission_time(wanted, rules) {
                     Some(at) => Retry::At(at),
                     None if cost > most => Retry::Never(most),
                     // The request would fit alone but never together with the queued requests, so some of those must
@@ -235,16 +235,16 @@ impl Tenant {
             }
         }
         if let Some(session) = &mut self.session {
-            session.note_request(windows);
+            session.record_request(windows);
         }
         let permit_held = limits.concurrent.is_some();
         if permit_held {
             self.permits += amounts.permits;
         }
         let mut quotas = HeldQuotas::new(self.windows(windows), limits.clock.map(|clock| clock.ahead));
-        for (kind, _) in limits.quotas.iter().filter(|_| !amounts.is_of_permits()) {
+        for (kind, _) in limits.quotas.iter().filter(|_| !amounts.is_permits_only()) {
             if let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) {
-                quota.take(kind.of_all(amounts));
+                quota.take(kind.total_units(amounts));
                 quotas.hold(kind);
             }
         }
@@ -301,10 +301,10 @@ impl Tenant {
         let is_session = self.session.is_some();
         for quota in &mut self.quotas {
             let Some(window) = hold.quotas.window(quota.kind) else { continue };
-            let spent = used.map_or(0, |used| quota.kind.of(used));
-            quota.settle(window, quota.kind.of(hold.spend), spent);
+            let spent = used.map_or(0, |used| quota.kind.units(used));
+            quota.settle(window, quota.kind.units(hold.spend), spent);
             if let Some(limit) = self.limits.quotas.get(quota.kind).filter(|_| !is_session) {
-                quota.note_levels(self.limits.scope, limit, effects);
+                quota.emit_thresholds(self.limits.scope, limit, effects);
             }
         }
     }
@@ -312,23 +312,23 @@ impl Tenant {
     /// Returns the lowest remaining amount among the hard quotas that are measured in `unit`.
     pub(crate) fn quota_left(&self, unit: QuotaUnit) -> Option<u64> {
         let hard = self.limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() == unit);
-        hard.map(|(kind, limit)| self.most(kind, limit).saturating_sub(self.taken(kind))).min()
+        hard.map(|(kind, limit)| self.effective_limit(kind, limit).saturating_sub(self.committed_usage(kind))).min()
     }
 
     /// Returns a quota's effective limit. For a session, this accounts for the client's requested limit and any manual
     /// extensions.
-    pub(crate) fn most(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
-        self.session.as_deref().map_or(limit.most, |session| session.most(kind, limit))
+    pub(crate) fn effective_limit(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
+        self.session.as_deref().map_or(limit.most, |session| session.effective_limit(kind, limit))
     }
 
     /// Marks a quota as exhausted after a request was rejected because too little of the quota remained.
-    pub(crate) fn exhausted(&mut self, kind: QuotaKind, effects: &mut Vec<Effect>) -> Outcome {
+    pub(crate) fn mark_exhausted(&mut self, kind: QuotaKind, effects: &mut Vec<Effect>) -> Outcome {
         let (Some(limit), scope) = (self.limits.quotas.get(kind), self.limits.scope) else { return Outcome::Nothing };
         let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) else { return Outcome::Nothing };
         if quota.is_exhausted() || limit.soft {
             return Outcome::Nothing;
         }
-        quota.exhausted(scope, limit, effects);
+        quota.mark_exhausted(scope, limit, effects);
         Outcome::Done
     }
 
@@ -336,7 +336,7 @@ impl Tenant {
     pub(crate) fn correct(&mut self, charge: &ChargedQuota, used: Spend) {
         for quota in &mut self.quotas {
             if let Some(window) = charge.quotas.window(quota.kind) {
-                quota.correct(window, quota.kind.of(charge.spend), quota.kind.of(used));
+                quota.correct(window, quota.kind.units(charge.spend), quota.kind.units(used));
             }
         }
     }
@@ -346,7 +346,7 @@ impl Tenant {
         let Some(limit) = self.limits.quotas.get(kind) else { return Outcome::Nothing };
         let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) else { return Outcome::Nothing };
         quota.adjust(delta);
-        quota.note_levels(self.limits.scope, limit, effects);
+        quota.emit_thresholds(self.limits.scope, limit, effects);
         Outcome::Done
     }
 
@@ -357,7 +357,7 @@ impl Tenant {
             return Outcome::Nothing;
         }
         if let Some(limit) = self.limits.quotas.get(kind) {
-            quota.note_levels(self.limits.scope, limit, effects);
+            quota.emit_thresholds(self.limits.scope, limit, effects);
         }
         Outcome::Done
     }
@@ -368,7 +368,7 @@ impl Tenant {
     }
 
     /// Returns the usage and the limit of each quota that currently has a limit.
-    pub(crate) fn quotas_in_force(&self) -> impl Iterator<Item = (&Quota, QuotaLimit)> {
+    pub(crate) fn active_quotas(&self) -> impl Iterator<Item = (&Quota, QuotaLimit)> {
         self.limits.quotas.iter().filter_map(|(kind, limit)| Some((self.quota(kind)?, limit)))
     }
 
@@ -376,30 +376,30 @@ impl Tenant {
     /// has started continues even if the tenant's clock is set back.
     pub(crate) fn windows(&self, group: Windows) -> Windows {
         let windows = self.limits.windows(group);
-        self.quotas.iter().fold(windows, |windows, quota| windows.not_before(quota.kind, quota.now.index))
+        self.quotas.iter().fold(windows, |windows, quota| windows.advance_to(quota.kind, quota.now.index))
     }
 
     /// Returns the time at which a quota resets.
     pub(crate) fn next_window(&self, kind: QuotaKind) -> Retry {
-        Retry::of_window(self.limits.clock, kind, self.quota(kind).map_or(0, |quota| quota.now.index))
+        Retry::at_window_reset(self.limits.clock, kind, self.quota(kind).map_or(0, |quota| quota.now.index))
     }
 
-    fn taken(&self, kind: QuotaKind) -> u64 {
-        self.quota(kind).map_or(0, Quota::taken)
+    fn committed_usage(&self, kind: QuotaKind) -> u64 {
+        self.quota(kind).map_or(0, Quota::committed_usage)
     }
 
     /// Returns whether the row is up to date, meaning that it has no buckets and all of its quotas are in their current
     /// windows.
-    pub(crate) fn is_present(&self, windows: Windows) -> bool {
+    pub(crate) fn is_current(&self, windows: Windows) -> bool {
         let windows = self.windows(windows);
-        self.buckets().iter().all(Option::is_none) && self.quotas.iter().all(|quota| quota.is_present(windows))
+        self.buckets().iter().all(Option::is_none) && self.quotas.iter().all(|quota| quota.is_current(windows))
     }
 
     /// Returns whether the tenant is a session that has no running requests and has been idle for its retention period.
-    pub(crate) fn is_over(&self, windows: Windows, rules: Rules) -> bool {
+    pub(crate) fn is_expired(&self, windows: Windows, rules: Rules) -> bool {
         let is_quiet =
             self.permits == 0 && self.lost.is_empty() && self.quotas.iter().all(|quota| quota.now.pending == 0);
-        is_quiet && self.session.as_deref().is_some_and(|session| session.is_over(windows, rules))
+        is_quiet && self.session.as_deref().is_some_and(|session| session.is_expired(windows, rules))
     }
 
     /// Returns whether the row would be equivalent to a new row if it were advanced to `now`.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub const TIME_RULES_MAX: usize = 100;
 
 /// A setting that a schedule can override, identified by its subject and kind.
-type Place = (TimedSubject, TimedKind);
+type SettingKey = (TimedSubject, TimedKind);
 
 /// The schedules and their current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,16 +33,16 @@ pub struct TimeRules {
     /// The active schedules according to each node's wall clock, for the nodes that disagree with `in_force`.
     shown: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// The base values that pools had before schedules overrode them.
-    own: BTreeMap<Place, TimedValue>,
+    own: BTreeMap<SettingKey, TimedValue>,
     /// The scheduled settings that were overridden manually, each with whether the override persists across schedule
     /// transitions.
-    by_hand: BTreeMap<Place, bool>,
-    tenants: BTreeMap<Scope, RuledTenant>,
+    by_hand: BTreeMap<SettingKey, bool>,
+    tenants: BTreeMap<Scope, ScheduledTenant>,
 }
 
 /// The limits of a tenant that a schedule refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct RuledTenant {
+struct ScheduledTenant {
     /// The base limits from the key store.
     own: TenantLimits,
     /// The limits with the active schedules applied.
@@ -61,12 +61,12 @@ impl TimeRules {
     }
 
     /// Returns the names of the active schedules.
-    pub fn in_force(&self) -> &BTreeSet<Arc<str>> {
+    pub fn active(&self) -> &BTreeSet<Arc<str>> {
         &self.in_force
     }
 
     /// Returns the schedules that a node last reported as active according to its wall clock.
-    pub fn shown_by(&self, node: NodeId) -> &BTreeSet<Arc<str>> {
+    pub fn reported_by(&self, node: NodeId) -> &BTreeSet<Arc<str>> {
         self.shown.get(&node).unwrap_or(&self.in_force)
     }
 
@@ -80,22 +80,22 @@ impl TimeRules {
 
     /// Returns `None` if a setting has no manual override. Otherwise, returns whether the override persists across
     /// schedule transitions. Schedules do not change an overridden setting.
-    pub fn by_hand(&self, of: &TimedSubject, kind: TimedKind) -> Option<bool> {
+    pub fn manual_override(&self, of: &TimedSubject, kind: TimedKind) -> Option<bool> {
         self.by_hand.get(&(of.clone(), kind)).copied()
     }
 
     /// Returns the base value of a pool's setting, if an active schedule overrides that setting.
-    pub fn own(&self, of: &TimedSubject, kind: TimedKind) -> Option<TimedValue> {
+    pub fn base_value(&self, of: &TimedSubject, kind: TimedKind) -> Option<TimedValue> {
         self.own.get(&(of.clone(), kind)).copied()
     }
 
     /// Returns all values that the active schedules set.
-    fn values(&self) -> BTreeMap<Place, TimedValue> {
+    fn values(&self) -> BTreeMap<SettingKey, TimedValue> {
         let in_force = self.rules.iter().filter(|rule| self.in_force.contains(&rule.name));
         in_force.flat_map(|rule| &rule.sets).map(|(of, value)| ((of.clone(), value.kind()), *value)).collect()
     }
 
-    fn names(&self, place: &Place) -> bool {
+    fn has_setting(&self, place: &SettingKey) -> bool {
         self.rules.iter().flat_map(|rule| &rule.sets).any(|(of, value)| *of == place.0 && value.kind() == place.1)
     }
 
@@ -110,36 +110,36 @@ impl TimeRules {
             Err(place) => self.rules.insert(place, rule.clone()),
         }
         for limits in limits {
-            let tenant = self.tenants.entry(limits.scope).or_insert(RuledTenant { own: *limits, limits: *limits });
+            let tenant = self.tenants.entry(limits.scope).or_insert(ScheduledTenant { own: *limits, limits: *limits });
             if limits.store_version() > tenant.own.version {
                 tenant.own = *limits;
             }
         }
-        self.changed()
+        self.mark_changed()
     }
 
     fn remove(&mut self, name: &str) -> Outcome {
         let before = self.rules.len();
         self.rules.retain(|rule| &*rule.name != name);
         self.in_force.remove(name);
-        if self.rules.len() == before { Outcome::Nothing } else { self.changed() }
+        if self.rules.len() == before { Outcome::Nothing } else { self.mark_changed() }
     }
 
-    fn changed(&mut self) -> Outcome {
+    fn mark_changed(&mut self) -> Outcome {
         // The nodes' earlier reports referred to the previous schedules.
         self.shown.clear();
         let by_hand = std::mem::take(&mut self.by_hand);
-        self.by_hand = by_hand.into_iter().filter(|(place, _)| self.names(place)).collect();
+        self.by_hand = by_hand.into_iter().filter(|(place, _)| self.has_setting(place)).collect();
         self.version += 1;
         Outcome::Done
     }
 
     /// Records the schedules that are active according to a node's clock. They take effect once a majority of the
     /// voters report the same set.
-    fn show(&mut self, node: NodeId, voters: &[NodeId], rules: &[Arc<str>], switches: Rules) -> Outcome {
+    fn record_vote(&mut self, node: NodeId, voters: &[NodeId], rules: &[Arc<str>], switches: Rules) -> Outcome {
         let is_known = |name: &&Arc<str>| self.rules.iter().any(|rule| rule.name == **name);
         let shown: BTreeSet<Arc<str>> = rules.iter().filter(is_known).cloned().collect();
-        if !voters.contains(&node) || *self.shown_by(node) == shown {
+        if !voters.contains(&node) || *self.reported_by(node) == shown {
             return Outcome::Nothing;
         }
         self.shown.retain(|node, _| voters.contains(node));
@@ -157,13 +157,13 @@ impl TimeRules {
         Outcome::Done
     }
 
-    fn hold(&mut self, of: &TimedSubject, kinds: &[TimedKind], keep: bool) -> Outcome {
+    fn set_override(&mut self, of: &TimedSubject, kinds: &[TimedKind], keep: bool) -> Outcome {
         let values = self.values();
         for kind in kinds {
             let place = (of.clone(), *kind);
             // An override is needed only if an active schedule sets the value, or if the override is persistent and any
             // schedule sets the value.
-            let is_ruled = if keep { self.names(&place) } else { values.contains_key(&place) };
+            let is_ruled = if keep { self.has_setting(&place) } else { values.contains_key(&place) };
             if is_ruled {
                 self.by_hand.insert(place, keep);
             } else {
@@ -175,54 +175,54 @@ impl TimeRules {
     }
 
     /// Returns whether a schedule refers to the tenant. Other tenants use the limits that nodes send.
-    pub(super) fn knows(&self, scope: Scope) -> bool {
+    pub(super) fn has_tenant(&self, scope: Scope) -> bool {
         self.tenants.contains_key(&scope)
     }
 
     /// Returns a tenant's effective limits, which are the newest known limits with the active schedules applied. Stores
     /// `limits` as the base limits if they are newer.
-    pub(super) fn binding(&mut self, limits: &TenantLimits) -> TenantLimits {
+    pub(super) fn resolve_limits(&mut self, limits: &TenantLimits) -> TenantLimits {
         if self.tenants.get(&limits.scope).is_some_and(|tenant| limits.store_version() > tenant.own.version) {
-            self.learn(limits);
+            self.set_base_limits(limits);
         }
-        self.limits_with(limits)
+        self.peek_limits(limits)
     }
 
     /// Returns a tenant's effective limits, given the `limits` that a node sent, without updating the stored base
     /// limits.
-    pub(super) fn limits_with(&self, limits: &TenantLimits) -> TenantLimits {
-        let ruled = self.limits_of(limits.scope);
+    pub(super) fn peek_limits(&self, limits: &TenantLimits) -> TenantLimits {
+        let ruled = self.effective_limits(limits.scope);
         ruled.map_or(*limits, |ruled| TenantLimits { clock: ruled.latest_clock(limits), ..ruled })
     }
 
     /// Returns a tenant's effective limits, if a schedule refers to the tenant.
-    pub fn limits_of(&self, scope: Scope) -> Option<TenantLimits> {
+    pub fn effective_limits(&self, scope: Scope) -> Option<TenantLimits> {
         self.tenants.get(&scope).map(|tenant| tenant.limits)
     }
 
     /// Stores new base limits from the key store for a tenant, and recalculates its effective limits.
-    fn learn(&mut self, limits: &TenantLimits) {
+    fn set_base_limits(&mut self, limits: &TenantLimits) {
         self.version += 1;
         let own = TenantLimits { version: limits.store_version(), ..*limits };
-        let limits = self.ruled(own, &self.values());
-        self.tenants.insert(own.scope, RuledTenant { own, limits });
+        let limits = self.apply_values(own, &self.values());
+        self.tenants.insert(own.scope, ScheduledTenant { own, limits });
     }
 
     /// Returns a tenant's base limits with the active scheduled `values` applied.
-    fn ruled(&self, own: TenantLimits, values: &BTreeMap<Place, TimedValue>) -> TenantLimits {
+    fn apply_values(&self, own: TenantLimits, values: &BTreeMap<SettingKey, TimedValue>) -> TenantLimits {
         let mut limits = own;
         let of = TimedSubject::Tenant(own.scope);
         for (place, value) in values.iter().filter(|(place, _)| place.0 == of && !self.by_hand.contains_key(place)) {
             debug_assert_eq!(place.1, value.kind());
             value.set_in_tenant(&mut limits);
         }
-        limits.of_change(self.version)
+        limits.with_schedule_version(self.version)
     }
 
     /// Applies the active `values` to all tenants that schedules refer to, and removes the other tenants.
     ///
     /// Returns the limits that changed, each with whether a schedule still refers to the tenant.
-    fn bind_tenants(&mut self, values: &BTreeMap<Place, TimedValue>) -> Vec<(TenantLimits, bool)> {
+    fn update_tenants(&mut self, values: &BTreeMap<SettingKey, TimedValue>) -> Vec<(TenantLimits, bool)> {
         let named = self.rules.iter().flat_map(|rule| &rule.sets).filter_map(|(of, _)| match of {
             TimedSubject::Tenant(scope) => Some(*scope),
             TimedSubject::Pool(_) | TimedSubject::Tier(_) => None,
@@ -230,12 +230,12 @@ impl TimeRules {
         let named: BTreeSet<Scope> = named.collect();
         for &scope in &named {
             let own = TenantLimits::unlimited(scope, 0);
-            self.tenants.entry(scope).or_insert(RuledTenant { own, limits: own });
+            self.tenants.entry(scope).or_insert(ScheduledTenant { own, limits: own });
         }
         let mut changed = Vec::new();
         for (scope, mut tenant) in std::mem::take(&mut self.tenants) {
             let is_named = named.contains(&scope);
-            let limits = self.ruled(tenant.own, values);
+            let limits = self.apply_values(tenant.own, values);
             let is_same = TenantLimits { version: limits.version, ..tenant.limits } == limits;
             if !is_same || tenant.limits.store_version() != tenant.own.version || !is_named {
                 tenant.limits = limits;
@@ -263,29 +263,29 @@ impl State {
         let outcome = match change {
             TimeRuleChange::Set { rule, over, limits } => rules.set(rule, *over, limits),
             TimeRuleChange::Remove(name) => rules.remove(name),
-            TimeRuleChange::Show { node, voters, rules: shown } => rules.show(*node, voters, shown, switches),
+            TimeRuleChange::Show { node, voters, rules: shown } => rules.record_vote(*node, voters, shown, switches),
             TimeRuleChange::Hold { of, kinds, keep, limits } => {
-                limits.iter().for_each(|limits| _ = rules.binding(limits));
-                rules.hold(of, kinds, *keep)
+                limits.iter().for_each(|limits| _ = rules.resolve_limits(limits));
+                rules.set_override(of, kinds, *keep)
             }
             TimeRuleChange::SetBase { pool, limits } => {
                 let of = TimedSubject::Pool(pool.clone());
                 for ((_, kind), own) in rules.own.iter_mut().filter(|((subject, _), _)| *subject == of) {
-                    *own = kind.of_pool(limits).unwrap_or(*own);
+                    *own = kind.pool_value(limits).unwrap_or(*own);
                 }
                 Outcome::Done
             }
         };
         if outcome == Outcome::Done {
-            self.follow_time_rules(&before);
+            self.apply_time_rules(&before);
         }
         outcome
     }
 
     /// Updates pools and tenants for every scheduled value that differs from its value in `before`.
-    fn follow_time_rules(&mut self, before: &BTreeMap<Place, TimedValue>) {
+    fn apply_time_rules(&mut self, before: &BTreeMap<SettingKey, TimedValue>) {
         let values = self.time_rules.values();
-        let places: BTreeSet<&Place> = before.keys().chain(values.keys()).collect();
+        let places: BTreeSet<&SettingKey> = before.keys().chain(values.keys()).collect();
         let edges = places.into_iter().filter(|place| before.get(place) != values.get(place));
         let mut of_pools: BTreeMap<Arc<str>, Vec<TimedKind>> = BTreeMap::new();
         for place in edges {
@@ -298,10 +298,10 @@ impl State {
             }
         }
         for (name, kinds) in of_pools {
-            self.set_pool_by_time(&name, &kinds, &values);
+            self.set_scheduled_limits(&name, &kinds, &values);
         }
 
-        let tenants = self.time_rules.bind_tenants(&values);
+        let tenants = self.time_rules.update_tenants(&values);
         self.limits_version += u64::from(!tenants.is_empty());
         for (limits, is_named) in tenants {
             if is_named && !self.tenants.contains_key(&limits.scope) {
@@ -317,23 +317,28 @@ impl State {
     }
 
     /// Applies the active schedules to a newly created pool.
-    pub(super) fn rule_new_pool(&mut self, name: &Arc<str>) {
+    pub(super) fn apply_rules_to_pool(&mut self, name: &Arc<str>) {
         let of = TimedSubject::Pool(name.clone());
         self.time_rules.own.retain(|place, _| place.0 != of);
         let values = self.time_rules.values();
         let kinds: Vec<TimedKind> = values.keys().filter(|place| place.0 == of).map(|place| place.1).collect();
-        self.set_pool_by_time(name, &kinds, &values);
+        self.set_scheduled_limits(name, &kinds, &values);
     }
 
     /// Sets the given kinds of pool limits to their scheduled values, or restores their base values.
-    fn set_pool_by_time(&mut self, name: &Arc<str>, kinds: &[TimedKind], values: &BTreeMap<Place, TimedValue>) {
+    fn set_scheduled_limits(
+        &mut self,
+        name: &Arc<str>,
+        kinds: &[TimedKind],
+        values: &BTreeMap<SettingKey, TimedValue>,
+    ) {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get(id)) else { return };
         let before = pool.limits;
         let request_us_max = pool.request_us_max;
         let mut limits = before;
         let rules = &mut self.time_rules;
         for kind in kinds {
-            let Some(now) = kind.of_pool(&before) else { continue };
+            let Some(now) = kind.pool_value(&before) else { continue };
             let place = (TimedSubject::Pool(name.clone()), *kind);
             let is_kept = rules.by_hand.contains_key(&place);
             let own = rules.own.remove(&place).filter(|_| !is_kept).unwrap_or(now);

@@ -146,7 +146,7 @@ pub struct Loss {
 
 impl State {
     /// Returns the position of the last applied log entry.
-    pub fn at(&self) -> LogPos {
+    pub fn last_applied(&self) -> LogPos {
         self.at
     }
 
@@ -167,14 +167,14 @@ impl State {
 
     /// Returns a view of every pool at `now`.
     pub fn pools(&self, now: Stamp) -> Vec<PoolView> {
-        self.pools.iter().map(|(&id, pool)| pool_view(id, pool, now, self.rules_in_force())).collect()
+        self.pools.iter().map(|(&id, pool)| pool_view(id, pool, now, self.active_rules())).collect()
     }
 
     /// Returns up to `most` pools with IDs above `after` as of `now`, each with the number of permits that `node`
     /// holds.
     ///
     /// The result is paginated because a reader blocks log entries from being applied.
-    pub fn pools_behind(&self, after: Option<PoolId>, most: usize, now: Stamp, node: NodeId) -> Vec<(PoolView, u64)> {
+    pub fn pools_after(&self, after: Option<PoolId>, most: usize, now: Stamp, node: NodeId) -> Vec<(PoolView, u64)> {
         let first = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut attached: BTreeMap<PoolId, u64> = BTreeMap::new();
         let open = self.nodes.get(&node).into_iter().flat_map(|row| row.open.values());
@@ -182,8 +182,8 @@ impl State {
             *attached.entry(reservation.pool).or_default() += reservation.amounts.permits;
         }
         let pools = self.pools.range((first, Bound::Unbounded)).take(most).map(|(&id, pool)| {
-            let leased = pool.leases.get(&node).map_or(0, |lease| lease.permits.out());
-            (pool_view(id, pool, now, self.rules_in_force()), leased + attached.get(&id).copied().unwrap_or(0))
+            let leased = pool.leases.get(&node).map_or(0, |lease| lease.permits.outstanding());
+            (pool_view(id, pool, now, self.active_rules()), leased + attached.get(&id).copied().unwrap_or(0))
         });
         pools.collect()
     }
@@ -191,7 +191,7 @@ impl State {
     /// Returns a view of the named pool at `now`.
     pub fn pool(&self, name: &str, now: Stamp) -> Option<PoolView> {
         let id = *self.names.get(name)?;
-        Some(pool_view(id, self.pools.get(&id)?, now, self.rules_in_force()))
+        Some(pool_view(id, self.pools.get(&id)?, now, self.active_rules()))
     }
 
     /// Returns the nodes with a valid lease that might hold a slice of a tenant's quotas. Such a slice is a reservation
@@ -219,7 +219,7 @@ impl State {
 
     /// Returns the reservations of a node's earlier incarnations that were charged in full and can still be corrected.
     /// Each item contains the incarnation, the sequence number and the charge.
-    pub fn charged(&self, node: NodeId) -> Vec<(Incarnation, u64, Spend)> {
+    pub fn correctable_charges(&self, node: NodeId) -> Vec<(Incarnation, u64, Spend)> {
         let charged = self.charged.iter().filter(|((owner, ..), _)| *owner == node);
         let spend = |charges: &[ChargedQuota]| charges.first().map(|charge| charge.spend).unwrap_or_default();
         charged.map(|(&(_, incarnation, seq), charges)| (incarnation, seq, spend(charges))).collect()
@@ -238,7 +238,7 @@ impl State {
 
     /// Returns a view of a tenant at `now`.
     pub fn tenant_view(&self, scope: Scope, now: Stamp) -> Option<TenantView> {
-        let tenant = self.rolled(self.tenants.get(&scope)?);
+        let tenant = self.rolled_tenant(self.tenants.get(&scope)?);
         let [tokens, requests, input_tokens, output_tokens] =
             tenant.buckets().map(|bucket| bucket.map(|bucket| bucket_view(bucket, now)));
         Some(TenantView {
@@ -253,20 +253,20 @@ impl State {
     }
 
     /// Returns the quotas of up to `most` tenants that follow `after`, in scope order. Sessions are excluded.
-    pub fn quotas_behind(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaView>)> {
+    pub fn quotas_after(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaView>)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let with_quotas = self
             .tenants
             .range((from, Bound::Unbounded))
             .filter(|(_, tenant)| !tenant.quotas.is_empty() && tenant.session.is_none());
-        with_quotas.take(most).map(|(&scope, tenant)| (scope, quota_views(&self.rolled(tenant)))).collect()
+        with_quotas.take(most).map(|(&scope, tenant)| (scope, quota_views(&self.rolled_tenant(tenant)))).collect()
     }
 
     /// Returns the usage of every quota that has ever been limited, in both open windows. Sessions are excluded.
     pub fn quota_totals(&self) -> Vec<QuotaTotal> {
         let mut totals = Vec::new();
         for (&scope, tenant) in self.tenants.iter().filter(|(_, tenant)| tenant.session.is_none()) {
-            for quota in &self.rolled(tenant).quotas {
+            for quota in &self.rolled_tenant(tenant).quotas {
                 for window in [quota.now, quota.last].into_iter().filter(|window| window.index > 0) {
                     let used = window.used.saturating_add_signed(window.adjusted.saturating_neg());
                     let kind = quota.kind;
@@ -280,7 +280,7 @@ impl State {
     }
 
     /// Returns a copy of a tenant's row with its quotas advanced to the current windows.
-    fn rolled(&self, tenant: &Tenant) -> Tenant {
+    fn rolled_tenant(&self, tenant: &Tenant) -> Tenant {
         let mut tenant = tenant.clone();
         let windows = tenant.windows(self.windows);
         tenant.quotas.iter_mut().for_each(|quota| quota.roll(windows));
@@ -309,8 +309,8 @@ impl State {
 
     /// Returns the limits that the ledger has stored for a tenant, if any. They override the caller's copy only if
     /// their version is newer.
-    pub fn limits_of(&self, scope: Scope) -> Option<TenantLimits> {
-        self.time_rules.limits_of(scope).or_else(|| self.tenants.get(&scope).map(|tenant| tenant.limits))
+    pub fn tenant_limits(&self, scope: Scope) -> Option<TenantLimits> {
+        self.time_rules.effective_limits(scope).or_else(|| self.tenants.get(&scope).map(|tenant| tenant.limits))
     }
 
     /// Returns a counter that changes whenever an operation sets a tenant's limits. The versions of cached limits must
@@ -336,30 +336,30 @@ impl State {
 
     /// Returns the tenant limit that would reject a request at `now` and the time to retry, taking the `queued` amounts
     /// into account. Returns `None` if the request fits.
-    pub fn tenant_refuses(
+    pub fn rejecting_limit(
         &self,
         limits: &TenantLimits,
         amounts: CallerAmounts,
         queued: CallerAmounts,
         now: Stamp,
     ) -> Option<(Dimension, Retry)> {
-        self.tenant_at(limits, now).refuses(amounts, queued, self.rules_in_force())
+        self.tenant_at(limits, now).rejecting_limit(amounts, queued, self.active_rules())
     }
 
     /// Returns a copy of a tenant's row as of `now`, using `limits` unless the ledger has newer limits.
     pub(super) fn tenant_at(&self, limits: &TenantLimits, now: Stamp) -> Tenant {
-        let limits = &self.time_rules.limits_with(limits);
+        let limits = &self.time_rules.peek_limits(limits);
         let mut tenant = match self.tenants.get(&limits.scope) {
             Some(tenant) => tenant.clone(),
             None => Tenant::new(*limits, self.windows, now, self.reserved),
         };
-        tenant.touch(Some(limits), self.windows, now, self.reserved, self.rules_in_force());
+        tenant.touch(Some(limits), self.windows, now, self.reserved, self.active_rules());
         tenant
     }
 
     /// Returns a node's current lease.
-    pub fn who(&self, node: NodeId) -> Option<LeaseId> {
-        self.nodes.get(&node).map(|row| row.who(node))
+    pub fn lease_id(&self, node: NodeId) -> Option<LeaseId> {
+        self.nodes.get(&node).map(|row| row.lease_id(node))
     }
 
     /// Returns a node's row.
@@ -375,33 +375,34 @@ impl State {
     /// Returns the leases that were not renewed in time and still hold capacity.
     pub(crate) fn due_expiries(&self, now: Stamp) -> impl Iterator<Item = LeaseId> + '_ {
         let due = self.nodes.iter().filter(move |(_, row)| now.0 >= row.renewed.0 + LEASE_US);
-        due.filter(|&(&node, row)| self.holds_units(node, row)).map(|(&node, row)| row.who(node))
+        due.filter(|&(&node, row)| self.holds_units(node, row)).map(|(&node, row)| row.lease_id(node))
     }
 
     /// Returns the next time at which a lease expires unless it is renewed, or at which a lost permit is released.
     pub(crate) fn next_expiry(&self) -> Option<Stamp> {
         let holding = self.nodes.iter().filter(|&(&node, row)| self.holds_units(node, row));
         let leases = holding.map(|(_, row)| Stamp(row.renewed.0 + LEASE_US));
-        leases.chain(self.lost_dues()).min()
+        leases.chain(self.lost_permit_deadlines()).min()
     }
 
     /// Returns whether any permits of lost incarnations are due for release at `now`.
-    pub(crate) fn lost_is_due(&self, now: Stamp) -> bool {
-        self.lost_dues().any(|due| due <= now)
+    pub(crate) fn has_lost_permits_due(&self, now: Stamp) -> bool {
+        self.lost_permit_deadlines().any(|due| due <= now)
     }
 
-    fn lost_dues(&self) -> impl Iterator<Item = Stamp> + '_ {
-        let pools = self.pools.returning().flat_map(|(_, pool)| pool.lost.iter().map(|&(back, _)| back));
+    fn lost_permit_deadlines(&self) -> impl Iterator<Item = Stamp> + '_ {
+        let pools = self.pools.with_expiring_permits().flat_map(|(_, pool)| pool.lost.iter().map(|&(back, _)| back));
         let tenants = self.with_lost.iter().filter_map(|scope| self.tenants.get(scope));
         let tenants = tenants.flat_map(|tenant| tenant.lost.iter().map(|&(back, _)| back));
-        let silent = self.pools.returning().flat_map(move |(_, pool)| {
-            let held = pool.leases.iter().filter(|(_, lease)| lease.permits_unsettled && lease.permits.out() > 0);
+        let silent = self.pools.with_expiring_permits().flat_map(move |(_, pool)| {
+            let held =
+                pool.leases.iter().filter(|(_, lease)| lease.permits_unsettled && lease.permits.outstanding() > 0);
             held.filter_map(|(node, _)| {
                 let row = self.nodes.get(node)?;
                 Some(Stamp(row.renewed.0 + LEASE_US + pool.request_us_max))
             })
         });
-        let slices = self.nodes.values().filter_map(|row| self.silent_due(row));
+        let slices = self.nodes.values().filter_map(|row| self.permit_release_time(row));
         pools.chain(tenants).chain(silent).chain(slices)
     }
 
@@ -410,7 +411,7 @@ impl State {
     pub(crate) fn holds_units(&self, node: NodeId, row: &NodeRow) -> bool {
         let is_lent = |slice: LentSlice| slice.is_leased || (slice.permits > 0 && !row.is_silent);
         let is_held = |open: &Reservation| open.attached || open.slice.is_some_and(is_lent);
-        self.pools.are_held_by(node) || row.open.values().any(|open| is_held(open))
+        self.pools.has_holder(node) || row.open.values().any(|open| is_held(open))
     }
 
     #[cfg(test)]
@@ -427,7 +428,7 @@ impl State {
         let pending = |tenant: &Tenant| {
             let windows = tenant.quotas.iter().flat_map(|quota| [(quota.kind, quota.now), (quota.kind, quota.last)]);
             let now = tenant.windows(self.windows);
-            let open = windows.filter(|(kind, window)| window.index + 1 >= now.of(*kind));
+            let open = windows.filter(|(kind, window)| window.index + 1 >= now.get(*kind));
             open.map(|(_, window)| window.pending).fold(0, u64::saturating_add)
         };
         let tenants = self
@@ -438,14 +439,16 @@ impl State {
     }
 
     /// Returns a description of the first violation of L1 or L5 in any pool or tenant, if there is one.
-    pub fn breach(&self) -> Option<String> {
+    pub fn invariant_violation(&self) -> Option<String> {
         for pool in self.pools.values() {
-            if let Some(why) = pool.breach(self.rules) {
+            if let Some(why) = pool.invariant_violation(self.rules) {
                 return Some(format!("{}: {why}", pool.name));
             }
         }
         for tenant in self.tenants.values() {
-            if let Some(why) = tenant.buckets().into_iter().flatten().find_map(|bucket| bucket.breach(self.rules)) {
+            if let Some(why) =
+                tenant.buckets().into_iter().flatten().find_map(|bucket| bucket.invariant_violation(self.rules))
+            {
                 return Some(format!("{:?}: {why}", tenant.limits.scope));
             }
         }
@@ -454,9 +457,9 @@ impl State {
 }
 
 pub(super) fn quota_views(tenant: &Tenant) -> Vec<QuotaView> {
-    let views = tenant.quotas_in_force().map(|(quota, limit)| QuotaView {
+    let views = tenant.active_quotas().map(|(quota, limit)| QuotaView {
         kind: quota.kind,
-        limit: QuotaLimit { most: tenant.most(quota.kind, limit), ..limit },
+        limit: QuotaLimit { most: tenant.effective_limit(quota.kind, limit), ..limit },
         window: quota.now.index,
         used: quota.now.used,
         pending: quota.now.pending,
@@ -468,7 +471,7 @@ pub(super) fn quota_views(tenant: &Tenant) -> Vec<QuotaView> {
 
 fn pool_view(id: PoolId, pool: &Pool, now: Stamp, rules: Rules) -> PoolView {
     let buckets = pool.buckets();
-    let limits = pool.in_force().rates();
+    let limits = pool.effective_limits().rates();
     let [tokens, requests, input_tokens, output_tokens] =
         std::array::from_fn(|kind| limits[kind].and(buckets[kind]).map(|bucket| bucket_view(bucket, now)));
     PoolView {
@@ -486,8 +489,8 @@ fn pool_view(id: PoolId, pool: &Pool, now: Stamp, rules: Rules) -> PoolView {
         terms: pool.terms(rules),
         provider: ProviderView {
             limits: pool.provider.limits,
-            rests_until: pool.rests_until(now, Rules::ALL),
-            is_resting: pool.is_resting(),
+            rests_until: pool.backoff_until(now, Rules::ALL),
+            is_resting: pool.is_backing_off(),
         },
         permits_out: pool.permits_out(),
         frozen: pool.frozen.clone(),
@@ -500,12 +503,12 @@ fn bucket_view(bucket: &Bucket, now: Stamp) -> BucketView {
 
 impl NodeRow {
     /// Returns the node's start count, which increases each time the node starts.
-    pub fn life(&self) -> u64 {
+    pub fn start_count(&self) -> u64 {
         self.life
     }
 
     /// Returns the time at which the lease was last renewed.
-    pub fn renewed(&self) -> Stamp {
+    pub fn renewed_at(&self) -> Stamp {
         self.renewed
     }
 }

@@ -4,7 +4,7 @@
 //! preempted when memory runs out.
 
 use crate::trace::{SYSTEM_TOKENS, Turn};
-use ledger::entry::Reading;
+use ledger::entry::EngineMetrics;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The fixed duration of a step, in nanoseconds. Each prefilled token adds `READ_NS`, and each generated token adds
@@ -120,8 +120,8 @@ impl Engine {
     }
 
     /// Returns the engine's metrics.
-    pub(crate) fn reading(&self) -> Reading {
-        Reading {
+    pub(crate) fn reading(&self) -> EngineMetrics {
+        EngineMetrics {
             slots: self.size.says_slots.then_some(self.size.slots),
             kv_tokens: Some(self.size.kv_tokens),
             running: Some(self.running.len() as u32),

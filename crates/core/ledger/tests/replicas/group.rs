@@ -3,21 +3,21 @@
 
 use crate::chance::Chance;
 use ledger::entry::{
-    Applied, Contact, Entry, LogPos, Op, Outcome, ReplicaChange, ReplicaNeed, ReplicaTerms, Reply, Request,
+    ApplyResult, Entry, LogPos, NodeMessage, Op, Outcome, ReplicaChange, ReplicaNeed, ReplicaSettings, Reply, Request,
 };
 use ledger::holder::{Decision, LeaseHolder, Ticket, WaitId, WaitOutcome};
 use ledger::model::{NodeId, PoolId, PoolLimits, Priority, Spend};
 use ledger::policy::{Config, Discipline, Policy};
 use ledger::rules::Rules;
 use ledger::state::{ReplicaSet, State};
-use ledger::time::{Boot, LedgerClock, Stamp};
+use ledger::time::{BootTime, LedgerClock, Stamp};
 use std::collections::BTreeMap;
 
 pub(crate) const NODES: usize = 3;
 pub(crate) const MODEL: &str = "m";
 
 /// The default replica settings of a node's config file, except for the speed of the simulated engines.
-pub(crate) const TERMS: ReplicaTerms = ReplicaTerms {
+pub(crate) const TERMS: ReplicaSettings = ReplicaSettings {
     kv_percent: 100,
     prompt_tokens_per_sec: crate::engine::PROMPT_TOKENS_PER_SEC,
     wait_aim_us: 2_000_000,
@@ -36,7 +36,7 @@ pub(crate) struct Group {
     users: BTreeMap<(usize, WaitId), usize>,
     policy: Policy,
     term: u64,
-    contacts: Vec<Contact>,
+    contacts: Vec<NodeMessage>,
     replies: Vec<Reply>,
     /// The time until which a round is in flight or there is no leader.
     busy_until_us: u64,
@@ -64,7 +64,7 @@ impl Group {
             loss_per_mille: 0,
             chance: Chance::new(seed),
         };
-        group.policy.begin_term(1, Boot(0));
+        group.policy.start_term(1, BootTime(0));
         let pool = Op::SetPool { name: MODEL.into(), limits: PoolLimits::default(), request_us_max: REQUEST_US_MAX };
         group.apply(vec![Op::Finalize { level: ledger::LEVEL }, Op::RollQuarter { quarter: 100 }, pool]);
         group.holders.resize_with(NODES, || None);
@@ -83,8 +83,8 @@ impl Group {
         self.holders[node] = Some(holder);
     }
 
-    pub(crate) fn apply(&mut self, ops: Vec<Op>) -> Applied {
-        let at = LogPos { term: self.term, index: self.state.at().index + 1 };
+    pub(crate) fn apply(&mut self, ops: Vec<Op>) -> ApplyResult {
+        let at = LogPos { term: self.term, index: self.state.last_applied().index + 1 };
         self.state.apply(at, &Entry { proposer_term: self.term, stamp: Stamp(self.now_us), ops })
     }
 
@@ -99,7 +99,7 @@ impl Group {
     }
 
     pub(crate) fn set(&self) -> &ReplicaSet {
-        self.state.replicas_of(MODEL).unwrap()
+        self.state.replica_set(MODEL).unwrap()
     }
 
     pub(crate) fn has_leader(&self) -> bool {
@@ -124,7 +124,7 @@ impl Group {
         let priority = Priority(priority);
         let tenant = need.team;
         let request = Request { pool, priority, spend, weight, tenant, tenants: [].into(), replica: Some(need.into()) };
-        match self.holders[node].as_mut().unwrap().admit(Boot(self.now_us), &request) {
+        match self.holders[node].as_mut().unwrap().admit(BootTime(self.now_us), &request) {
             Decision::Wait(id) => self.users.insert((node, id), user),
             other => panic!("a node decided locally: {other:?}"),
         };
@@ -137,12 +137,12 @@ impl Group {
     /// Advances time by one millisecond, and returns the users whose requests were granted, with their tickets.
     pub(crate) fn tick(&mut self) -> Vec<(usize, Ticket)> {
         self.now_us += 1_000;
-        let now = Boot(self.now_us);
+        let now = BootTime(self.now_us);
         let mut granted = Vec::new();
         let is_free = self.now_us >= self.busy_until_us;
         if is_free && std::mem::take(&mut self.is_electing) {
             self.term += 1;
-            self.policy.begin_term(self.term, now);
+            self.policy.start_term(self.term, now);
             self.contacts.clear();
             self.holders.iter_mut().flatten().for_each(LeaseHolder::resend_unanswered);
         }
@@ -150,12 +150,14 @@ impl Group {
             let node = reply.who.node.0 as usize;
             let copies = self.copies();
             let Some(holder) = &mut self.holders[node] else { continue };
-            for (id, outcome) in (0..copies).flat_map(|_| holder.reply(now, &reply)) {
+            for (id, outcome) in (0..copies).flat_map(|_| holder.handle_reply(now, &reply)) {
                 let WaitOutcome::Granted { ticket, .. } = outcome else { panic!("{outcome:?}") };
                 granted.push((self.users.remove(&(node, id)).unwrap(), ticket));
             }
         }
-        for contact in self.holders.iter_mut().flatten().filter_map(|holder| holder.contact(now)).collect::<Vec<_>>() {
+        for contact in
+            self.holders.iter_mut().flatten().filter_map(|holder| holder.next_message(now)).collect::<Vec<_>>()
+        {
             let copies = self.copies();
             self.contacts.extend(std::iter::repeat_n(contact, copies));
         }
@@ -170,7 +172,7 @@ impl Group {
             - usize::from(self.chance.per_mille(self.loss_per_mille))
     }
 
-    fn round(&mut self, now: Boot) {
+    fn round(&mut self, now: BootTime) {
         let mut plan = self.policy.plan(now, Stamp(now.0), &self.state, std::mem::take(&mut self.contacts));
         let ops = std::mem::take(&mut plan.ops);
         if !ops.is_empty() {
@@ -179,7 +181,7 @@ impl Group {
             self.busy_until_us = now.0 + ROUND_US;
         }
         let clock = LedgerClock::new(Stamp(now.0), now, Rules::ALL);
-        self.wake_us = self.policy.wake(now, &clock, &self.state).map_or(u64::MAX, |at| at.0);
+        self.wake_us = self.policy.next_wakeup(now, &clock, &self.state).map_or(u64::MAX, |at| at.0);
         assert!(self.wake_us > now.0, "the leader would never rest");
     }
 }

@@ -324,6 +324,6 @@ impl World {
             assert!(self.group.now_us < until_us, "something waits or is held forever: {:?}", self.group.set());
             self.tick(false);
         }
-        assert!(self.group.set().rows.values().all(|row| row.placed() == 0) && self.group.state.is_intact());
+        assert!(self.group.set().rows.values().all(|row| row.placement_count() == 0) && self.group.state.is_intact());
     }
 }

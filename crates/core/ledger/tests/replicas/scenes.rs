@@ -3,22 +3,24 @@
 
 use crate::group::{Group, REQUEST_US_MAX};
 use crate::run::TEAM;
-use ledger::entry::{Guarantee, Op, Outcome, Prefix, Reading, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed};
+use ledger::entry::{
+    EngineMetrics, Guarantee, Op, Outcome, Prefix, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed,
+};
 use ledger::holder::Ticket;
 use ledger::model::{NodeId, PoolId, Scope, Spend};
 use ledger::time::Stamp;
 
-const TWO_SLOTS: Reading =
-    Reading { slots: Some(2), kv_tokens: Some(100_000), running: None, waiting: 0, kv_used: None };
+const TWO_SLOTS: EngineMetrics =
+    EngineMetrics { slots: Some(2), kv_tokens: Some(100_000), running: None, waiting: 0, kv_used: None };
 
-fn check(group: &mut Group, replica: u32, reading: Reading) {
+fn check(group: &mut Group, replica: u32, reading: EngineMetrics) {
     let replica = ReplicaId(replica);
     let began = Stamp(group.now_us);
     let ended = group.set().rows[&replica].ended;
     group.change(ReplicaChange::Checked(ReplicaCheck { replica, found: Ok(reading), began, ended }));
 }
 
-fn ready(replicas: u32, reading: Reading) -> Group {
+fn ready(replicas: u32, reading: EngineMetrics) -> Group {
     let mut group = Group::new(1);
     group.find(replicas as usize);
     (1..=replicas).for_each(|replica| check(&mut group, replica, reading));
@@ -52,7 +54,7 @@ fn places(granted: &[(usize, Ticket)]) -> Vec<(usize, u32)> {
 fn the_ledger_never_places_a_request_on_a_full_replica() {
     let mut group = ready(1, TWO_SLOTS);
     group.find(2);
-    let who = group.state.who(NodeId(0)).unwrap();
+    let who = group.state.lease_id(NodeId(0)).unwrap();
     let mut place = |seq, replica, tokens| {
         let spend = Spend::tokens(1);
         let need = need(seq, tokens).into();
@@ -73,7 +75,7 @@ fn the_ledger_never_places_a_request_on_a_full_replica() {
 #[test]
 fn a_short_wait_for_a_warm_cache_is_worth_it_and_a_long_one_is_not() {
     for (took_ms, tokens, waits) in [(400, 40_000, true), (400, 400, false), (30_000, 40_000, false)] {
-        let mut group = ready(2, Reading { slots: Some(1), ..TWO_SLOTS });
+        let mut group = ready(2, EngineMetrics { slots: Some(1), ..TWO_SLOTS });
         let first = served(&mut group, 0, need(7, tokens));
         wait(&mut group, took_ms);
         group.settle(0, first, Spend::tokens(1));
@@ -107,7 +109,7 @@ fn a_departing_replica_finishes_its_requests_and_gets_no_new_ones() {
 #[test]
 fn a_dead_nodes_placements_are_freed_by_engine_report_restart_or_timeout() {
     let full = || {
-        let mut group = ready(1, Reading { slots: Some(1), ..TWO_SLOTS });
+        let mut group = ready(1, EngineMetrics { slots: Some(1), ..TWO_SLOTS });
         served(&mut group, 0, need(1, 10));
         group.kill_leader(0);
         group.ask(1, 1, 5, need(2, 10));
@@ -115,7 +117,7 @@ fn a_dead_nodes_placements_are_freed_by_engine_report_restart_or_timeout() {
         group
     };
     let mut group = full();
-    check(&mut group, 1, Reading { slots: Some(1), running: Some(0), ..TWO_SLOTS });
+    check(&mut group, 1, EngineMetrics { slots: Some(1), running: Some(0), ..TWO_SLOTS });
     assert_eq!(wait(&mut group, 100).len(), 1);
 
     let mut group = full();
@@ -125,19 +127,19 @@ fn a_dead_nodes_placements_are_freed_by_engine_report_restart_or_timeout() {
     let mut group = full();
     for (ms, granted) in [(0, 0), (REQUEST_US_MAX / 1_000, 1)] {
         wait(&mut group, ms);
-        check(&mut group, 1, Reading { slots: Some(1), ..TWO_SLOTS });
+        check(&mut group, 1, EngineMetrics { slots: Some(1), ..TWO_SLOTS });
         assert_eq!(wait(&mut group, 100).len(), granted, "an engine that counts nothing, after {ms} ms");
     }
 }
 
 #[test]
 fn requests_from_other_clients_consume_capacity() {
-    let mut group = ready(1, Reading { running: Some(2), ..TWO_SLOTS });
+    let mut group = ready(1, EngineMetrics { running: Some(2), ..TWO_SLOTS });
     (1..=2).for_each(|user| group.ask(1, user, 5, need(2, 10)));
     assert_eq!(wait(&mut group, 200).len(), 1, "one, since its figures may be old");
-    check(&mut group, 1, Reading { running: Some(2), ..TWO_SLOTS });
+    check(&mut group, 1, EngineMetrics { running: Some(2), ..TWO_SLOTS });
     assert!(wait(&mut group, 200).is_empty());
-    check(&mut group, 1, Reading { running: Some(1), ..TWO_SLOTS });
+    check(&mut group, 1, EngineMetrics { running: Some(1), ..TWO_SLOTS });
     assert_eq!(wait(&mut group, 200).len(), 1);
 }
 
@@ -161,7 +163,7 @@ fn a_booking_is_accepted_only_if_it_can_be_kept() {
 #[test]
 fn a_booking_has_priority_only_during_its_period() {
     for (quarter, first) in [(101, 1), (102, 2), (104, 1)] {
-        let mut group = ready(1, Reading { slots: Some(1), ..TWO_SLOTS });
+        let mut group = ready(1, EngineMetrics { slots: Some(1), ..TWO_SLOTS });
         group.change(ReplicaChange::Guarantee(Guarantee {
             team: TEAM,
             percent: 50,
@@ -180,7 +182,7 @@ fn a_booking_has_priority_only_during_its_period() {
 
 #[test]
 fn desired_replicas_cover_running_queued_and_booked_demand() {
-    let needed = |group: &Group, waiting, quarter| group.set().needed(waiting, Stamp(group.now_us), quarter);
+    let needed = |group: &Group, waiting, quarter| group.set().desired_replicas(waiting, Stamp(group.now_us), quarter);
     let mut group = Group::new(1);
     group.find(0);
     assert_eq!([0, 500].map(|waiting| needed(&group, waiting, 100)), [0, 1], "nobody knows yet what one takes");
@@ -193,7 +195,7 @@ fn desired_replicas_cover_running_queued_and_booked_demand() {
     assert_eq!([100, 101, 103, 104].map(|quarter| needed(&group, 0, quarter)), [0, 1, 1, 0]);
 
     for (took_ms, wanted) in [(10_000, 6), (480, 3)] {
-        let mut group = ready(1, Reading { slots: Some(10), ..TWO_SLOTS });
+        let mut group = ready(1, EngineMetrics { slots: Some(10), ..TWO_SLOTS });
         let first = served(&mut group, 0, need(1, 10));
         wait(&mut group, took_ms);
         group.settle(0, first, Spend::tokens(1));

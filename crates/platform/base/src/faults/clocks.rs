@@ -10,10 +10,10 @@ use std::sync::OnceLock;
 /// The environment variable with the path of the settings file, which contains the four numbers of [`Clocks`].
 ///
 /// Applied settings are written to a file in the same directory, with the same name and the extension `.heard`.
-const FILE: &str = "GATEWAYD_CLOCKS";
+const PATH_VARIABLE: &str = "GATEWAYD_CLOCKS";
 
 /// The minimum interval between two reads of the settings file.
-const LOOKS_US: u64 = 10_000;
+const POLL_INTERVAL_US: u64 = 10_000;
 
 /// The offsets and drift of the simulated clocks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,7 +39,7 @@ struct State {
 
 /// Converts a real boot-clock time to the simulated boot-clock time.
 pub(crate) fn boot(true_us: u64) -> u64 {
-    with(true_us, |state| {
+    with_state(true_us, |state| {
         let Clocks { from_us, ahead_us, rate_ppm, .. } = state.clocks;
         let gained_us = i128::from(true_us.saturating_sub(from_us)) * i128::from(rate_ppm) / 1_000_000;
         let gained_us = ahead_us.saturating_add(i64::try_from(gained_us).unwrap_or(0));
@@ -50,24 +50,24 @@ pub(crate) fn boot(true_us: u64) -> u64 {
 
 /// Converts a real wall-clock time to the simulated wall-clock time.
 pub(crate) fn wall(true_us: u64, true_boot_us: u64) -> u64 {
-    with(true_boot_us, |state| true_us.saturating_add_signed(state.clocks.wall_ahead_us))
+    with_state(true_boot_us, |state| true_us.saturating_add_signed(state.clocks.wall_ahead_us))
 }
 
-fn with(true_boot_us: u64, read: impl FnOnce(&mut State) -> u64) -> u64 {
+fn with_state(true_boot_us: u64, read: impl FnOnce(&mut State) -> u64) -> u64 {
     static STATE: Mutex<Option<State>> = Mutex::new(None);
     let mut guard = STATE.lock();
     let state = guard.get_or_insert_default();
-    if state.looked_us == 0 || true_boot_us > state.looked_us + LOOKS_US {
+    if state.looked_us == 0 || true_boot_us > state.looked_us + POLL_INTERVAL_US {
         state.looked_us = true_boot_us;
-        state.look();
+        state.reload();
     }
     read(state)
 }
 
 impl State {
-    fn look(&mut self) {
+    fn reload(&mut self) {
         static PATH: OnceLock<Option<PathBuf>> = OnceLock::new();
-        let Some(path) = PATH.get_or_init(|| std::env::var_os(FILE).map(PathBuf::from)) else { return };
+        let Some(path) = PATH.get_or_init(|| std::env::var_os(PATH_VARIABLE).map(PathBuf::from)) else { return };
         let Ok(text) = std::fs::read_to_string(path) else { return };
         if text == self.text {
             return;

@@ -15,7 +15,7 @@ pub struct Hours {
 }
 
 /// A validation error for hours: the name of the invalid field, and a message.
-pub type WrongHours = (&'static str, String);
+pub type HoursError = (&'static str, String);
 
 const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
@@ -25,15 +25,15 @@ impl Hours {
     /// `from` and `to` are written as `22:00`. If `to` is not later than `from`, it falls on the next day.
     ///
     /// # Errors
-    /// See [`WrongHours`].
-    pub fn of(days: &[String], from: &str, to: &str, zone: &str) -> Result<Self, WrongHours> {
+    /// See [`HoursError`].
+    pub fn parse(days: &[String], from: &str, to: &str, zone: &str) -> Result<Self, HoursError> {
         let zone = TimeZone::get(zone).map_err(|_| {
             ("time_zone", format!("unknown time zone \"{zone}\"; use an IANA name, e.g. Europe/Berlin"))
         })?;
         let mut on = [days.is_empty(); 7];
         for text in days {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
-            let (Some(first), Some(last)) = (day(first), day(last)) else {
+            let (Some(first), Some(last)) = (parse_weekday(first), parse_weekday(last)) else {
                 return Err((
                     "days",
                     format!("`{text}` is not a day of the week; use a day or a range, e.g. `mon` or `mon-fri`"),
@@ -42,24 +42,24 @@ impl Hours {
             (0..=(last + 7 - first) % 7).for_each(|step| on[(first + step) % 7] = true);
         }
         let to = if to == "24:00" { "00:00" } else { to };
-        Ok(Self { days: on, from: time("from", from)?, to: time("to", to)?, zone })
+        Ok(Self { days: on, from: parse_time("from", from)?, to: parse_time("to", to)?, zone })
     }
 
     /// Returns whether a wall-clock time is within these hours.
-    pub fn are_at(&self, wall_us: u64) -> bool {
-        self.around(wall_us).any(|(begin, end)| (begin..end).contains(&wall_us))
+    pub fn contains(&self, wall_us: u64) -> bool {
+        self.intervals_around(wall_us).any(|(begin, end)| (begin..end).contains(&wall_us))
     }
 
     /// Returns the next time at which the hours start or end, and whether it is a start.
-    pub fn next_edge(&self, wall_us: u64) -> Option<(u64, bool)> {
-        let edges = self.around(wall_us).flat_map(|(begin, end)| [begin, end]).filter(|edge| *edge > wall_us);
+    pub fn next_boundary(&self, wall_us: u64) -> Option<(u64, bool)> {
+        let edges = self.intervals_around(wall_us).flat_map(|(begin, end)| [begin, end]).filter(|edge| *edge > wall_us);
         // Nothing changes if one interval ends exactly when the next starts.
-        let changes = |edge: &u64| self.are_at(*edge) != self.are_at(*edge - 1);
-        edges.filter(changes).min().map(|edge| (edge, self.are_at(edge)))
+        let changes = |edge: &u64| self.contains(*edge) != self.contains(*edge - 1);
+        edges.filter(changes).min().map(|edge| (edge, self.contains(edge)))
     }
 
     /// Returns the intervals that start between yesterday and eight days from today, as wall-clock times.
-    fn around(&self, wall_us: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
+    fn intervals_around(&self, wall_us: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
         let at = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok()).unwrap_or_default();
         let today = at.to_zoned(self.zone.clone()).date();
         (-1..=8).filter_map(move |days| {
@@ -68,13 +68,13 @@ impl Hours {
                 return None;
             }
             let last = if self.to > self.from { date } else { date.tomorrow().ok()? };
-            Some((self.moment(date, self.from)?, self.moment(last, self.to)?))
+            Some((self.resolve_local_time(date, self.from)?, self.resolve_local_time(last, self.to)?))
         })
     }
 
     /// Returns the first occurrence of a local time. A time that a clock change skips maps to the instant of the
     /// change.
-    fn moment(&self, date: Date, time: Time) -> Option<u64> {
+    fn resolve_local_time(&self, date: Date, time: Time) -> Option<u64> {
         let ambiguous = self.zone.to_ambiguous_timestamp(date.to_datetime(time));
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
         let first = ambiguous.earlier().ok()?;
@@ -84,12 +84,12 @@ impl Hours {
 }
 
 /// Parses a weekday name, or a prefix of at least three letters, into an index in which Monday is 0.
-fn day(name: &str) -> Option<usize> {
+fn parse_weekday(name: &str) -> Option<usize> {
     let name = name.trim().to_ascii_lowercase();
     DAYS.iter().position(|day| name.len() >= 3 && day.starts_with(&name))
 }
 
-fn time(part: &'static str, text: &str) -> Result<Time, WrongHours> {
+fn parse_time(part: &'static str, text: &str) -> Result<Time, HoursError> {
     let wrong = || (part, format!("`{text}` is not a valid time; use the format HH:MM, e.g. 06:30"));
     let (hour, minute) = text.split_once(':').ok_or_else(wrong)?;
     let number = |digits: &str| digits.parse::<i8>().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
@@ -109,13 +109,13 @@ mod tests {
     }
 
     fn hours(days: &[&str], from: &str, to: &str, zone: &str) -> Hours {
-        Hours::of(&days.iter().map(|&day| day.to_owned()).collect::<Vec<_>>(), from, to, zone).unwrap()
+        Hours::parse(&days.iter().map(|&day| day.to_owned()).collect::<Vec<_>>(), from, to, zone).unwrap()
     }
 
     /// Returns the transitions after `from`, each with whether it starts the hours.
     fn edges(hours: &Hours, from: &str, count: usize) -> Vec<(String, bool)> {
-        let next = |&(at, _): &(u64, bool)| hours.next_edge(at);
-        let edges = std::iter::successors(hours.next_edge(us(from)), next).take(count);
+        let next = |&(at, _): &(u64, bool)| hours.next_boundary(at);
+        let edges = std::iter::successors(hours.next_boundary(us(from)), next).take(count);
         let shown = |at: u64| Timestamp::from_microsecond(i64::try_from(at).unwrap()).unwrap().to_string();
         edges.map(|(at, begins)| (shown(at), begins)).collect()
     }
@@ -134,8 +134,8 @@ mod tests {
             "2026-12-24T12:00:00Z",
             &[("2026-12-24T22:00:00Z", true), ("2026-12-25T06:00:00Z", false), ("2026-12-27T22:00:00Z", true)],
         );
-        assert!(night.are_at(us("2026-12-25T05:59:59Z")) && !night.are_at(us("2026-12-25T06:00:00Z")));
-        assert!(!night.are_at(us("2026-12-25T23:00:00Z")), "nothing begins on a Friday");
+        assert!(night.contains(us("2026-12-25T05:59:59Z")) && !night.contains(us("2026-12-25T06:00:00Z")));
+        assert!(!night.contains(us("2026-12-25T23:00:00Z")), "nothing begins on a Friday");
     }
 
     #[test]
@@ -176,14 +176,14 @@ mod tests {
         let weekend = hours(&["sat-sun"], "00:00", "24:00", "Europe/Berlin");
         check(&weekend, "2026-12-24T12:00:00Z", &[("2026-12-25T23:00:00Z", true), ("2026-12-27T23:00:00Z", false)]);
         let always = hours(&[], "08:00", "08:00", "UTC");
-        assert!(always.are_at(us("2026-12-24T07:59:00Z")));
-        assert_eq!(always.next_edge(us("2026-12-24T12:00:00Z")), None);
+        assert!(always.contains(us("2026-12-24T07:59:00Z")));
+        assert_eq!(always.next_boundary(us("2026-12-24T12:00:00Z")), None);
     }
 
     #[test]
     fn invalid_hours_are_reported() {
         let wrong = |days: &str, from: &str, to: &str, zone: &str| {
-            Hours::of(&[days.to_owned()], from, to, zone).map(|_| ()).unwrap_err().0
+            Hours::parse(&[days.to_owned()], from, to, zone).map(|_| ()).unwrap_err().0
         };
         assert_eq!(wrong("mo", "08:00", "09:00", "UTC"), "days");
         assert_eq!(wrong("mon", "8", "09:00", "UTC"), "from");

@@ -4,14 +4,14 @@ use crate::{AddedModel, AddedModels, AwsProfile, CloudVariables, Config, Pool, T
 use serde_json::{Value, json};
 
 fn variables(all: &[(&str, &str)]) -> CloudVariables {
-    CloudVariables::of(&all.iter().map(|(name, value)| (name.into(), value.into())).collect::<Vec<_>>())
+    CloudVariables::from_env(&all.iter().map(|(name, value)| (name.into(), value.into())).collect::<Vec<_>>())
 }
 
 fn file(label: &str, table: Value, environment: &[(&str, &str)]) -> Config {
     let mut config = Config::default();
     config.identity.admin_key = crate::Secret::new("k");
     config.provider.local.pools.insert(label.to_owned(), serde_json::from_value::<Pool>(table).unwrap());
-    config.find_clouds(variables(environment));
+    config.apply_cloud_variables(variables(environment));
     config
 }
 
@@ -85,7 +85,7 @@ fn an_added_model_sends_machine_identity_only_to_its_cloud_or_file_hosts() {
     let is_served = |label: &str, table: Value| {
         let model = AddedModel { over_file: label == "m", fields: table.as_object().unwrap().clone() };
         let added = AddedModels { models: [(label.to_owned(), model)].into(), ..AddedModels::default() };
-        of_file.with(&added).1.is_empty()
+        of_file.with_added(&added).1.is_empty()
     };
     let at = |auth: &str, url: &str| json!({"auth": auth, "region": "eu-west-1", "base_url": url});
     assert!(is_served("new", json!({"auth": "aws", "region": "us-east-1"})));
@@ -109,7 +109,7 @@ fn an_added_model_sends_machine_identity_only_to_its_cloud_or_file_hosts() {
 
 #[test]
 fn every_token_url_is_overridden_by_the_test_gateway_environment() {
-    let of_tests = support::clouds::at_loopback("127.0.0.1:1");
+    let of_tests = support::clouds::loopback_env("127.0.0.1:1");
     let of_tests = variables(&of_tests.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>());
     use TokenService::{AwsMetadata, AwsSts, AzureEntra, AzureMetadata, GoogleIam, GoogleMetadata, GoogleOauth};
     let sts = AwsSts { region: "eu-west-1" };

@@ -4,7 +4,7 @@ use crate::prices::{OPTIONAL_PRICES, Price, PriceUnit, Rate};
 use std::collections::BTreeMap;
 
 /// Models that the provider serves with another model, at that model's price.
-const REROUTED: [(&str, &str); 2] =
+const REROUTED_MODELS: [(&str, &str); 2] =
     [("gemini/gemini-2.5-pro", "gemini/gemini-3.8-flash"), ("gemini/gemini-2.5-flash", "gemini/gemini-3.5-flash-lite")];
 
 /// Input and output prices, in nano-USD per thousand tokens.
@@ -16,7 +16,7 @@ const TOKEN_PRICES: [(&str, u64, u64); 4] = [
 ];
 
 /// The day on which Google's introductory prices end, and the models whose token prices double then.
-const INTRODUCTORY: (&str, [&str; 9]) = (
+const INTRODUCTORY_PRICING: (&str, [&str; 9]) = (
     "2027-01-01",
     [
         "gemini/gemini-2.5-pro",
@@ -46,15 +46,15 @@ pub(super) fn apply(prices: &mut BTreeMap<String, Price>, date: &str) {
             (price.input_nano_usd_per_1k, price.output_nano_usd_per_1k) = (input, output);
         }
     }
-    for (name, served_by) in REROUTED {
+    for (name, served_by) in REROUTED_MODELS {
         let Some((own, target)) = prices.get(name).zip(prices.get(served_by)) else { continue };
         // Google's notice does not mention search fees, so they stay.
         let Price { web_search_nano_usd, maps_search_nano_usd, .. } = *own;
         prices.insert(name.to_owned(), Price { web_search_nano_usd, maps_search_nano_usd, ..target.clone() });
     }
-    let (ends, models) = INTRODUCTORY;
+    let (ends, models) = INTRODUCTORY_PRICING;
     for name in models.into_iter().filter(|_| date < ends) {
-        prices.extend(prices.get(name).map(|price| (format!("{name}>{ends}"), doubled(price))));
+        prices.extend(prices.get(name).map(|price| (format!("{name}>{ends}"), double_price(price))));
     }
 }
 
@@ -74,7 +74,7 @@ fn add_tool_fees(name: &str, price: &mut Price) {
     }
 }
 
-fn doubled(price: &Price) -> Price {
+fn double_price(price: &Price) -> Price {
     let twice = |rate: &Rate| rate.prices().map(|nano_usd| 2 * nano_usd);
     let rates = price.rates.iter().map(|rate| Rate::new(rate.class, rate.above_tokens, twice(rate)));
     let mut doubled = Price::new(twice(&price.standard()), rates.collect());

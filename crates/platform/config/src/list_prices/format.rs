@@ -2,14 +2,14 @@
 //! ` | `: first the standard prices, then one part for each tier, long-prompt rate or image size. Token prices are in USD per million.
 //! `MODEL>2027-01-01` is the price that replaces that of `MODEL` at midnight UTC on that day.
 
-use crate::price_catalogue::decimal::scaled;
+use crate::price_catalogue::decimal::parse_scaled;
 use crate::prices::{ImagePrice, OPTIONAL_PRICES, OptionalPrice, Price, PriceUnit, Rate, ServiceClass};
 use std::collections::{BTreeMap, HashMap};
 
 const RATE_NAMES: [&str; 5] = ["input", "output", "cached", "cache_write", "cache_write_1h"];
 /// The decimal places between USD per million and nano-USD per thousand.
-const PER_MILLION: u8 = 6;
-const EACH: u8 = 9;
+const PER_MILLION_DECIMALS: u8 = 6;
+const PER_UNIT_DECIMALS: u8 = 9;
 
 /// Returns the value of a header line such as `# Date: 2026-12-26`.
 pub(super) fn header<'a>(file: &'a str, name: &str) -> &'a str {
@@ -22,8 +22,8 @@ fn short_name(field: &OptionalPrice) -> &'static str {
 
 fn decimals(field: &OptionalPrice) -> u8 {
     match field.unit {
-        PriceUnit::Tokens | PriceUnit::Characters => PER_MILLION,
-        PriceUnit::Each => EACH,
+        PriceUnit::Tokens | PriceUnit::Characters => PER_MILLION_DECIMALS,
+        PriceUnit::Each => PER_UNIT_DECIMALS,
         PriceUnit::Percent => 0,
     }
 }
@@ -48,8 +48,8 @@ fn parse_price(text: &str) -> Option<Price> {
     let mut images = Vec::new();
     for part in text.split(" | ") {
         let words = part.split(' ').map(|word| word.split_once('=')).collect::<Option<HashMap<_, _>>>()?;
-        let number = |name: &str, decimals: u8| scaled(words.get(name)?, decimals.into());
-        let tokens = RATE_NAMES.map(|name| number(name, PER_MILLION).unwrap_or(0));
+        let number = |name: &str, decimals: u8| parse_scaled(words.get(name)?, decimals.into());
+        let tokens = RATE_NAMES.map(|name| number(name, PER_MILLION_DECIMALS).unwrap_or(0));
         if price.is_none() {
             let first = price.insert(Price::new(tokens, [].into()));
             OPTIONAL_PRICES.iter().for_each(|field| field.set(first, number(short_name(field), decimals(field))));
@@ -59,7 +59,7 @@ fn parse_price(text: &str) -> Option<Price> {
         } else {
             let [size, quality] =
                 ["size", "quality"].map(|name| words.get(name).copied().unwrap_or_default().to_owned());
-            images.push(ImagePrice { size, quality, nano_usd: number("image", EACH)? });
+            images.push(ImagePrice { size, quality, nano_usd: number("image", PER_UNIT_DECIMALS)? });
         }
     }
     Some(Price { rates: rates.into(), images: images.into(), ..price? })
@@ -87,22 +87,27 @@ fn write_price(price: &Price) -> String {
     }
     let of_rate = |rate: &Rate| {
         let set = RATE_NAMES.into_iter().zip(rate.prices()).filter(|(_, value)| *value > 0);
-        set.map(|(name, value)| word(name, value, PER_MILLION))
+        set.map(|(name, value)| format_field(name, value, PER_MILLION_DECIMALS))
     };
-    let optional =
-        OPTIONAL_PRICES.iter().filter_map(|field| Some(word(short_name(field), field.get(price)?, decimals(field))));
+    let optional = OPTIONAL_PRICES
+        .iter()
+        .filter_map(|field| Some(format_field(short_name(field), field.get(price)?, decimals(field))));
     let mut parts: Vec<Vec<String>> = vec![of_rate(&price.standard()).chain(optional).collect()];
     for rate in price.rates.iter() {
-        let above = (rate.above_tokens > 0).then(|| word("above", rate.above_tokens, 0));
+        let above = (rate.above_tokens > 0).then(|| format_field("above", rate.above_tokens, 0));
         parts.push([format!("tier={}", rate.class.name())].into_iter().chain(above).chain(of_rate(rate)).collect());
     }
     for ImagePrice { size, quality, nano_usd } in price.images.iter() {
-        parts.push(vec![format!("size={size}"), format!("quality={quality}"), word("image", *nano_usd, EACH)]);
+        parts.push(vec![
+            format!("size={size}"),
+            format!("quality={quality}"),
+            format_field("image", *nano_usd, PER_UNIT_DECIMALS),
+        ]);
     }
     parts.iter().map(|words| words.join(" ")).collect::<Vec<_>>().join(" | ")
 }
 
-fn word(name: &str, value: u64, decimals: u8) -> String {
+fn format_field(name: &str, value: u64, decimals: u8) -> String {
     let unit = 10_u64.pow(decimals.into());
     let width = usize::from(decimals);
     let number = format!("{}.{:0width$}", value / unit, value % unit);

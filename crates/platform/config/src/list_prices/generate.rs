@@ -27,7 +27,7 @@ const PROVIDERS: [(&str, &str); 14] = [
 /// # Errors
 /// Returns an error if the catalog cannot be parsed.
 pub fn generate(catalog: &str, date: &str, source: &str) -> Result<String, String> {
-    let catalog = Catalogue::of(catalog)?;
+    let catalog = Catalogue::parse(catalog)?;
     let mut prices = BTreeMap::new();
     for key in catalog.names().filter(|key| !key.contains([' ', '*'])) {
         let provider = catalog.provider(key).unwrap_or_default();

@@ -2,7 +2,7 @@
 
 /// Returns the number multiplied by ten to the power of `shift`, rounded to the nearest integer. Returns `None` if the
 /// text is invalid or the result is too large.
-pub(crate) fn scaled(text: &str, shift: i32) -> Option<u64> {
+pub(crate) fn parse_scaled(text: &str, shift: i32) -> Option<u64> {
     let (number, exponent) = match text.split_once(['e', 'E']) {
         Some((number, exponent)) => (number, exponent.parse::<i32>().ok()?),
         None => (text, 0),
@@ -57,7 +57,7 @@ mod tests {
             ("1e", 12, None),
             ("free", 12, None),
         ] {
-            assert_eq!(scaled(text, shift), expected, "{text}");
+            assert_eq!(parse_scaled(text, shift), expected, "{text}");
         }
     }
 }

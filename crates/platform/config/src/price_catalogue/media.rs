@@ -72,7 +72,7 @@ pub(super) fn variants<'a>(keys: impl Iterator<Item = &'a String>) -> BTreeMap<S
 }
 
 /// Returns a price per image for each variant. Any other size or quality costs the highest of them.
-pub(super) fn by_size(variants: &[Variant], models: &Fields<'_>) -> Result<Option<Price>, String> {
+pub(super) fn price_by_size(variants: &[Variant], models: &Fields<'_>) -> Result<Option<Price>, String> {
     let mut images = Vec::new();
     for Variant { key, quality, size: (width, height) } in variants {
         let fields = models.get(key).and_then(|model| inner(model)).unwrap_or_default();

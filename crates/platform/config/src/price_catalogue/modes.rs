@@ -65,7 +65,7 @@ mod tests {
           "azure/standard/1024-x-1024/dall-e-3": {"mode": "image_generation", "input_cost_per_image": 0.04},
           "video": {"mode": "video_generation", "output_cost_per_second": 0.1}}"#;
         let said = |name| {
-            let Some(entry) = Catalogue::of(file).unwrap().entry(name).unwrap() else { return Value::Null };
+            let Some(entry) = Catalogue::parse(file).unwrap().entry(name).unwrap() else { return Value::Null };
             OPTIONAL_PRICES.iter().filter_map(|field| Some((field.name, field.get(&entry.price)?))).collect()
         };
         assert_eq!(said("whisper"), json!({"minute_nano_usd": 6_000_000}));
@@ -76,7 +76,7 @@ mod tests {
         );
         assert_eq!(said("rank"), json!({"request_nano_usd": 2_000_000}));
         assert_eq!(said("video"), Value::Null);
-        let drawn = Catalogue::of(file).unwrap().entry("azure/dall-e-3").unwrap().unwrap().price;
+        let drawn = Catalogue::parse(file).unwrap().entry("azure/dall-e-3").unwrap().unwrap().price;
         let expected = json!([{"size": "1024x1792", "quality": "hd", "nano_usd": 120_000_000},
             {"size": "1024x1024", "quality": "standard", "nano_usd": 40_000_000}]);
         assert_eq!((json!(drawn.images), drawn.image_nano_usd), (expected, Some(120_000_000)));

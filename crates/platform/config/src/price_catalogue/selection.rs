@@ -40,7 +40,7 @@ impl Selection {
     ///
     /// # Errors
     /// Returns an error if a field cannot be parsed. The message contains the field's name.
-    pub fn of_all(catalogue: &Catalogue<'_>) -> Result<Self, String> {
+    pub fn for_all(catalogue: &Catalogue<'_>) -> Result<Self, String> {
         let mut selection = Self::default();
         for name in catalogue.names() {
             if let Some(entry) = catalogue.entry(name)? {
@@ -54,15 +54,15 @@ impl Selection {
     ///
     /// # Errors
     /// Returns an error if a field cannot be parsed. The message contains the field's name.
-    pub fn of_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, String> {
+    pub fn for_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, String> {
         let mut selection = Self::default();
         let own: BTreeSet<&str> = served.iter().map(|served| served.model.as_str()).collect();
         for served in served {
             let is_fixed = |upstream: &Upstream| upstream.model.as_ref().is_some_and(|model| !model.contains('*'));
             let is_one = !served.model.contains('*') || served.upstreams.iter().any(is_fixed);
             let found = match is_one {
-                true => selection.add_dearest(catalogue, served)?,
-                false => selection.add_fitting(catalogue, served, &own)?,
+                true => selection.add_most_expensive(catalogue, served)?,
+                false => selection.add_matching(catalogue, served, &own)?,
             };
             if !found {
                 selection.not_found.insert(served.model.clone());
@@ -72,7 +72,7 @@ impl Selection {
     }
 
     /// Selects all models that match a pattern, except for models that are served under their own name.
-    fn add_fitting(
+    fn add_matching(
         &mut self,
         catalogue: &Catalogue<'_>,
         served: &ServedModel,
@@ -111,7 +111,7 @@ impl Selection {
 
     /// Selects the price of the upstream model. With several upstreams, the highest price is used because a budget must
     /// cover it. Targets in clouds and regions also get their own price.
-    fn add_dearest(&mut self, catalogue: &Catalogue<'_>, served: &ServedModel) -> Result<bool, String> {
+    fn add_most_expensive(&mut self, catalogue: &Catalogue<'_>, served: &ServedModel) -> Result<bool, String> {
         let mut most_expensive: Option<Entry> = None;
         for upstream in &served.upstreams {
             // If the upstream name is custom, as with deployments, the served name may identify the model.

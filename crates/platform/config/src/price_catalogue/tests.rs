@@ -33,7 +33,7 @@ const FILE: &str = r#"{
 }"#;
 
 fn price(name: &str) -> Price {
-    Catalogue::of(FILE).unwrap().entry(name).unwrap().unwrap().price
+    Catalogue::parse(FILE).unwrap().entry(name).unwrap().unwrap().price
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn rates_omitted_by_a_service_tier_default_to_the_standard_rates() {
         (Some(30_000_000), Some(110), None)
     );
     assert_eq!(price("gpt-latest"), gpt);
-    let unknown = Catalogue::of(FILE).unwrap().entry("gpt-6").unwrap().unwrap().unknown;
+    let unknown = Catalogue::parse(FILE).unwrap().entry("gpt-6").unwrap().unwrap().unknown;
     assert_eq!(unknown.into_iter().collect::<Vec<_>>(), ["fedramp_uplift_multiplier"]);
 }
 
@@ -78,7 +78,7 @@ fn price_tiers_can_be_given_as_a_list() {
 
 #[test]
 fn entries_without_token_prices_are_skipped_and_invalid_ones_are_reported() {
-    let catalogue = Catalogue::of(FILE).unwrap();
+    let catalogue = Catalogue::parse(FILE).unwrap();
     for name in ["sample_spec", "openai/container", "painter", "nobody"] {
         assert_eq!(catalogue.entry(name), Ok(None), "{name}");
     }
@@ -97,7 +97,7 @@ fn a_file_that_is_not_a_catalog_is_rejected_with_a_reason() {
         ("[1, 2]", "must be a JSON object"),
         (r#"{ "name": "package", "version": "1" }"#, "contains no model"),
     ] {
-        let problem = Catalogue::of(text).err().unwrap();
+        let problem = Catalogue::parse(text).err().unwrap();
         assert!(problem.contains(said) && problem.contains(NAME), "{problem}");
     }
 }

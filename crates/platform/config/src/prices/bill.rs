@@ -3,11 +3,11 @@
 
 use super::{ImagePrice, Price, Rate, ServiceClass};
 use dialects::chat::{CacheState, Item, ItemUnit, Modality, Usage};
-use dialects::endpoints::Kind;
+use dialects::endpoints::EndpointKind;
 use ledger::model::Spend;
 
 /// Costs are added up in this many parts of a nano-USD: token prices are per thousand, and two percentages can apply to them.
-const PARTS: u128 = 1_000 * 100 * 100;
+const PARTS_PER_NANO_USD: u128 = 1_000 * 100 * 100;
 
 /// The rates for items without a price under a budget. Except for text, none is below any built-in list price. docs/limits/pricing.md lists them.
 pub(super) mod conservative {
@@ -41,16 +41,16 @@ pub(super) mod conservative {
 
 /// The properties of a request, other than its usage, that affect its cost.
 #[derive(Clone, Copy, Debug)]
-pub struct Terms {
+pub struct BillingTerms {
     /// The provider's usual cost of short and long cache writes, in percent of the input price. It applies if the price omits them.
     pub cache_write_percent: [u64; 2],
     /// The endpoint type, unless it is chat or embeddings.
-    pub kind: Option<&'static Kind>,
+    pub kind: Option<&'static EndpointKind>,
     /// Whether items without a price cost the conservative rates. Otherwise, tokens cost the text price and the rest is free.
     pub is_conservative: bool,
 }
 
-impl Default for Terms {
+impl Default for BillingTerms {
     fn default() -> Self {
         Self { cache_write_percent: [100; 2], kind: None, is_conservative: false }
     }
@@ -68,7 +68,7 @@ pub struct Charge {
 /// The prices that apply to one request.
 struct Tariff<'a> {
     price: &'a Price,
-    terms: Terms,
+    terms: BillingTerms,
     /// The text prices for the request's tier and prompt length.
     rate: Rate,
     /// The surcharge on tokens for the tier and the region, in hundredths of a percent.
@@ -78,15 +78,15 @@ struct Tariff<'a> {
 }
 
 /// A cost or a unit price, and whether the price list states it.
-type Priced<T> = (T, bool);
+type PricedValue<T> = (T, bool);
 
 impl Price {
     /// Prices the items of `usage`. Sub-requests are not included, because they are charged at other models' prices.
-    pub fn bill(&self, usage: &Usage, terms: Terms) -> Charge {
+    pub fn bill(&self, usage: &Usage, terms: BillingTerms) -> Charge {
         if self.free {
             return Charge::default();
         }
-        let Some(class) = ServiceClass::of(usage.billed_as) else {
+        let Some(class) = ServiceClass::from_billed_as(usage.billed_as) else {
             // An unknown tier could be any that has a price.
             let priced = self.priced_classes(usage.prompt).map(|class| self.bill_as(class, usage, terms).nano_usd);
             return Charge { nano_usd: priced.max().unwrap_or(0), is_unpriced: true };
@@ -98,7 +98,7 @@ impl Price {
         ServiceClass::ALL.into_iter().filter(move |class| self.rate(*class, prompt).1)
     }
 
-    fn bill_as(&self, class: ServiceClass, usage: &Usage, terms: Terms) -> Charge {
+    fn bill_as(&self, class: ServiceClass, usage: &Usage, terms: BillingTerms) -> Charge {
         let (rate, has_tier) = self.rate(class, usage.prompt);
         let or_conservative = |percent: u64| if terms.is_conservative { percent } else { 100 };
         let of_tier = match class {
@@ -113,25 +113,25 @@ impl Price {
         let is_uncovered = match terms.kind.filter(|kind| !kind.is_like_chat()) {
             Some(kind) => !self.covers(kind),
             // A price per image or per minute does not cover a chat.
-            None => !self.goes_by_tokens() && (!self.is_known() || self.replaces_text_prices()),
+            None => !self.has_token_price() && (!self.is_known() || self.replaces_text_prices()),
         };
         let surcharge = u128::from(of_tier) * u128::from(of_region);
         let tariff = Tariff { price: self, terms, rate, surcharge, is_uncovered };
         let lacks_terms = is_uncovered || !has_tier || usage.in_region && self.region_percent.is_none();
         let mut parts = 0_u128;
         let mut is_unpriced = false;
-        usage.items(|item| {
+        usage.for_each_item(|item| {
             let (cost, is_priced) = tariff.cost(item);
             parts = parts.saturating_add(cost);
             is_unpriced |= !is_priced || lacks_terms;
         });
         let parts = usage.repeated_at_percent.map_or(parts, |percent| parts.saturating_mul(percent.into()) / 100);
-        Charge { nano_usd: u64::try_from(parts.div_ceil(PARTS)).unwrap_or(u64::MAX), is_unpriced }
+        Charge { nano_usd: u64::try_from(parts.div_ceil(PARTS_PER_NANO_USD)).unwrap_or(u64::MAX), is_unpriced }
     }
 
     /// Returns the amount that a chat with this usage counts against quotas.
     pub fn charge(&self, usage: &Usage, cache_write_percent: [u64; 2]) -> Spend {
-        let cost_nano_usd = self.bill(usage, Terms { cache_write_percent, ..Terms::default() }).nano_usd;
+        let cost_nano_usd = self.bill(usage, BillingTerms { cache_write_percent, ..BillingTerms::default() }).nano_usd;
         Spend { tokens: usage.total(), cost_nano_usd, ..Spend::default() }
     }
 
@@ -142,14 +142,14 @@ impl Price {
 
     /// Returns the maximum cost of `usage`, whatever caching, region and tier the response reports. The ultrafast tier
     /// and tiers without a price count only if `usage` requests them.
-    pub fn worst(&self, usage: &Usage, terms: Terms) -> u64 {
+    pub fn max_cost(&self, usage: &Usage, terms: BillingTerms) -> u64 {
         if self.free {
             return 0;
         }
         let in_region = usage.in_region || self.region_percent.is_some_and(|percent| percent > 100);
         let priced = self.priced_classes(usage.prompt).filter(|class| *class != ServiceClass::Ultrafast);
         let mut most = 0;
-        for class in priced.chain(ServiceClass::of(usage.billed_as)) {
+        for class in priced.chain(ServiceClass::from_billed_as(usage.billed_as)) {
             for shares in [[0, 0, 0], [1, 0, 0], [0, 1, 0], [0, 1, 1]] {
                 let [cached, cache_written, cache_written_long] = shares.map(|share| share * usage.prompt);
                 let usage = Usage { cached, cache_written, cache_written_long, in_region, ..usage.clone() };
@@ -161,14 +161,14 @@ impl Price {
 }
 
 impl Tariff<'_> {
-    /// Returns an item's cost in [`PARTS`].
-    fn cost(&self, Item { unit, quantity, .. }: Item) -> Priced<u128> {
+    /// Returns an item's cost in [`PARTS_PER_NANO_USD`].
+    fn cost(&self, Item { unit, quantity, .. }: Item) -> PricedValue<u128> {
         let price = self.price;
         let quantity = u128::from(quantity);
-        let tokens = |(hundredths, is_priced): Priced<u128>| {
+        let tokens = |(hundredths, is_priced): PricedValue<u128>| {
             (quantity.saturating_mul(hundredths).saturating_mul(self.surcharge) / 100, is_priced)
         };
-        let each = |nano_usd: u64, per: u128| quantity * u128::from(nano_usd) * PARTS / per;
+        let each = |nano_usd: u64, per: u128| quantity * u128::from(nano_usd) * PARTS_PER_NANO_USD / per;
         // A model is priced by its unit or by its tokens, so a unit without a price is not a gap.
         let units = |nano_usd: Option<u64>, per| (each(nano_usd.unwrap_or(0), per), true);
         let calls = |fee: Option<u64>, fallback| {
@@ -194,7 +194,7 @@ impl Tariff<'_> {
     }
 
     /// Returns the price of a thousand input tokens, in hundredths of a nano-USD.
-    fn input(&self, modality: Modality, cache: CacheState) -> Priced<u128> {
+    fn input(&self, modality: Modality, cache: CacheState) -> PricedValue<u128> {
         let rate = &self.rate;
         let standard = self.price.standard();
         let [short, long] = self.terms.cache_write_percent;
@@ -214,16 +214,16 @@ impl Tariff<'_> {
             Modality::Text | Modality::Video => None,
         };
         // A media price changes with the tier, the prompt length and caching in the same proportion as the text price.
-        let like_text = |media: u64| in_proportion(media, text, standard.input_nano_usd_per_1k);
+        let like_text = |media: u64| scale_price(media, text, standard.input_nano_usd_per_1k);
         match (self.price.media_input(modality), cached.filter(|_| cache == CacheState::Read)) {
-            (_, Some(cached)) => (in_proportion(cached, text, standard.cached()), true),
+            (_, Some(cached)) => (scale_price(cached, text, standard.cached()), true),
             (Some(own), None) if cache != CacheState::Read || own <= standard.input_nano_usd_per_1k => {
                 (like_text(own), true)
             }
-            (Some(own), None) => self.unpriced(text, like_text(own)),
-            (None, None) if self.is_uncovered => self.unpriced(text, hundredths(conservative::input(modality))),
+            (Some(own), None) => self.fallback_price(text, like_text(own)),
+            (None, None) if self.is_uncovered => self.fallback_price(text, hundredths(conservative::input(modality))),
             (None, None) if modality == Modality::Audio && self.is_chat() => {
-                self.unpriced(text, like_text(conservative::input(modality)))
+                self.fallback_price(text, like_text(conservative::input(modality)))
             }
             // Providers bill images and video in a prompt as text, unless their price list specifies otherwise.
             (None, None) => (text, true),
@@ -231,7 +231,7 @@ impl Tariff<'_> {
     }
 
     /// Returns the price of a thousand output tokens, in hundredths of a nano-USD.
-    fn output(&self, modality: Modality) -> Priced<u128> {
+    fn output(&self, modality: Modality) -> PricedValue<u128> {
         let text = hundredths(self.rate.output_nano_usd_per_1k);
         let standard = self.price.standard();
         if let Some(own) = self.price.media_output(modality) {
@@ -239,22 +239,22 @@ impl Tariff<'_> {
                 0 => (hundredths(self.rate.input_nano_usd_per_1k), standard.input_nano_usd_per_1k),
                 usual => (text, usual),
             };
-            return (in_proportion(own, now, usual), true);
+            return (scale_price(own, now, usual), true);
         }
         // For an image or speech endpoint, the output price or the unit price is the price of its media.
         let is_own_output =
-            !self.is_chat() && (text > 0 || self.terms.kind.is_some_and(|kind| self.price.goes_by(kind.unit)));
+            !self.is_chat() && (text > 0 || self.terms.kind.is_some_and(|kind| self.price.has_unit_price(kind.unit)));
         match !self.is_uncovered && (modality == Modality::Text || is_own_output) {
             true => (text, true),
-            false => self.unpriced(text, hundredths(conservative::output(modality))),
+            false => self.fallback_price(text, hundredths(conservative::output(modality))),
         }
     }
 
     fn is_chat(&self) -> bool {
-        self.terms.kind.is_none_or(Kind::is_like_chat)
+        self.terms.kind.is_none_or(EndpointKind::is_like_chat)
     }
 
-    fn unpriced(&self, text: u128, conservative: u128) -> Priced<u128> {
+    fn fallback_price(&self, text: u128, conservative: u128) -> PricedValue<u128> {
         (if self.terms.is_conservative { text.max(conservative) } else { text }, false)
     }
 }
@@ -264,6 +264,6 @@ fn hundredths(nano_usd: u64) -> u128 {
 }
 
 /// Scales `price` by `now / usual`. `now` and the result are in hundredths.
-fn in_proportion(price: u64, now: u128, usual: u64) -> u128 {
+fn scale_price(price: u64, now: u128, usual: u64) -> u128 {
     u128::from(price).saturating_mul(now).checked_div(usual.into()).unwrap_or(hundredths(price))
 }

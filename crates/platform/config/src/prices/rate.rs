@@ -1,6 +1,6 @@
 //! Token prices for one service tier and one range of prompt lengths.
 
-use dialects::chat::BilledAs;
+use dialects::chat::BillingTier;
 use serde::{Deserialize, Serialize};
 
 /// The token prices for one service tier and for prompts above a given length.
@@ -58,14 +58,14 @@ impl ServiceClass {
 
 impl ServiceClass {
     /// Returns the tier at which a response was billed, or `None` if the tier is unknown.
-    pub(super) fn of(billed_as: BilledAs) -> Option<Self> {
+    pub(super) fn from_billed_as(billed_as: BillingTier) -> Option<Self> {
         match billed_as {
-            BilledAs::Standard => Some(Self::Standard),
-            BilledAs::Priority => Some(Self::Priority),
-            BilledAs::Flex => Some(Self::Flex),
-            BilledAs::Batch => Some(Self::Batch),
-            BilledAs::Ultrafast => Some(Self::Ultrafast),
-            BilledAs::Unknown => None,
+            BillingTier::Standard => Some(Self::Standard),
+            BillingTier::Priority => Some(Self::Priority),
+            BillingTier::Flex => Some(Self::Flex),
+            BillingTier::Batch => Some(Self::Batch),
+            BillingTier::Ultrafast => Some(Self::Ultrafast),
+            BillingTier::Unknown => None,
         }
     }
 }
@@ -102,12 +102,12 @@ impl Rate {
     }
 
     /// Returns whether this rate applies to the same requests as `other`.
-    pub(super) fn is_for(&self, other: &Self) -> bool {
+    pub(super) fn has_same_scope(&self, other: &Self) -> bool {
         (self.class, self.above_tokens) == (other.class, other.above_tokens)
     }
 
     /// Returns whether this rate applies to a prompt of this length.
-    pub(super) fn reaches(&self, prompt: u64) -> bool {
+    pub(super) fn applies_to(&self, prompt: u64) -> bool {
         self.above_tokens == 0 || prompt > self.above_tokens
     }
 

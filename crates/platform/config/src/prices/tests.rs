@@ -1,7 +1,7 @@
 //! Tests billing against costs computed by hand from the providers' published prices.
 
 use super::*;
-use dialects::chat::{BilledAs, HostedCalls};
+use dialects::chat::{BillingTier, HostedCalls};
 use dialects::chat::{MediaTokens, ToolKind, Usage};
 use ledger::model::Spend;
 
@@ -54,17 +54,17 @@ fn astra() -> Price {
 
 impl Price {
     fn unknown_part(&self, usage: &Usage) -> bool {
-        self.bill(usage, Terms::default()).is_unpriced
+        self.bill(usage, BillingTerms::default()).is_unpriced
     }
 
     fn worst_of(&self, prompt: u64, completion: u64, percent: u64, is_ultrafast: bool) -> u64 {
         let billed_as = if is_ultrafast && self.rate(ServiceClass::Ultrafast, 0).1 {
-            BilledAs::Ultrafast
+            BillingTier::Ultrafast
         } else {
-            BilledAs::Standard
+            BillingTier::Standard
         };
         let usage = Usage { prompt, completion, billed_as, ..Usage::default() };
-        self.worst(&usage, Terms { cache_write_percent: [percent; 2], ..Terms::default() })
+        self.max_cost(&usage, BillingTerms { cache_write_percent: [percent; 2], ..BillingTerms::default() })
     }
 }
 
@@ -98,8 +98,8 @@ fn costs_match_each_part_of_an_anthropic_bill() {
     let long = Usage { prompt: 100_001, ..used.clone() };
     assert_eq!(cost(&haiku(), long.clone()), 12_625_500);
     // A batch costs half. Fractions of a nano-USD are rounded up.
-    assert_eq!(cost(&haiku(), Usage { billed_as: BilledAs::Batch, ..used }), 1_262_500);
-    assert_eq!(cost(&haiku(), Usage { billed_as: BilledAs::Batch, ..long }), 6_312_750);
+    assert_eq!(cost(&haiku(), Usage { billed_as: BillingTier::Batch, ..used }), 1_262_500);
+    assert_eq!(cost(&haiku(), Usage { billed_as: BillingTier::Batch, ..long }), 6_312_750);
     assert_eq!(cost(&haiku(), Usage { prompt: 1, cached: 1, in_region: true, ..Usage::default() }), 11);
 }
 
@@ -110,11 +110,11 @@ fn costs_match_an_openai_bill_in_each_service_tier() {
     // at 50.
     // 0.01 + 0.008 + 0.0125 + 0.005 = 0.0355. The priority tier costs twice as much, and the flex tier half.
     assert_eq!(cost(&astra(), used.clone()), 35_500_000);
-    assert_eq!(cost(&astra(), Usage { billed_as: BilledAs::Priority, ..used.clone() }), 71_000_000);
-    assert_eq!(cost(&astra(), Usage { billed_as: BilledAs::Flex, ..used.clone() }), 17_750_000);
-    assert_eq!(cost(&astra(), Usage { billed_as: BilledAs::Flex, in_region: true, ..used }), 19_525_000);
+    assert_eq!(cost(&astra(), Usage { billed_as: BillingTier::Priority, ..used.clone() }), 71_000_000);
+    assert_eq!(cost(&astra(), Usage { billed_as: BillingTier::Flex, ..used.clone() }), 17_750_000);
+    assert_eq!(cost(&astra(), Usage { billed_as: BillingTier::Flex, in_region: true, ..used }), 19_525_000);
     // In the priority tier above 272,000 tokens, 300,000 at 40 and 100 at 150 cost 12 + 0.015.
-    let long = Usage { prompt: 300_000, completion: 100, billed_as: BilledAs::Priority, ..Usage::default() };
+    let long = Usage { prompt: 300_000, completion: 100, billed_as: BillingTier::Priority, ..Usage::default() };
     assert_eq!(cost(&astra(), long), 12_015_000_000);
 }
 
@@ -124,10 +124,10 @@ fn unpriced_items_are_reported_as_missing() {
     let searched = HostedCalls { file_searches: 1, ..HostedCalls::default() };
     assert!(!astra().unknown_part(&used));
     assert!(astra().unknown_part(&Usage { hosted: searched, ..used.clone() }));
-    assert!(haiku().unknown_part(&Usage { billed_as: BilledAs::Priority, ..used.clone() }));
+    assert!(haiku().unknown_part(&Usage { billed_as: BillingTier::Priority, ..used.clone() }));
     assert!(price([1; 5], &[]).unknown_part(&Usage { in_region: true, ..used.clone() }));
     // Flex has no rate above 272,000 tokens, so the standard rate for that length applies.
-    let long = Usage { prompt: 272_001, billed_as: BilledAs::Flex, ..Usage::default() };
+    let long = Usage { prompt: 272_001, billed_as: BillingTier::Flex, ..Usage::default() };
     assert!(astra().unknown_part(&long));
     assert_eq!(cost(&astra(), long), 272_001 * 20_000);
     assert!(Price::default().unknown_part(&used) && !Price::default().unknown_part(&Usage::default()));
@@ -152,21 +152,21 @@ fn the_ultrafast_tier_has_its_own_price_and_an_unknown_tier_costs_the_most() {
     let price = Price::new([10_000_000, 50_000_000, 0, 0, 0], Arc::new([fast]));
     let used = |billed_as| Usage { prompt: 1_000, completion: 1_000, billed_as, ..Usage::default() };
     let cost = |billed_as| price.charge(&used(billed_as), [100; 2]).cost_nano_usd;
-    let costs = [BilledAs::Standard, BilledAs::Ultrafast, BilledAs::Unknown].map(cost);
+    let costs = [BillingTier::Standard, BillingTier::Ultrafast, BillingTier::Unknown].map(cost);
     assert_eq!(costs, [60_000_000, 360_000_000, 360_000_000]);
-    assert!(!price.unknown_part(&used(BilledAs::Ultrafast)) && price.unknown_part(&used(BilledAs::Unknown)));
+    assert!(!price.unknown_part(&used(BillingTier::Ultrafast)) && price.unknown_part(&used(BillingTier::Unknown)));
     assert_eq!([false, true].map(|asked| price.worst_of(1_000, 1_000, 100, asked)), [60_000_000, 360_000_000]);
 }
 
 #[test]
 fn no_response_costs_more_than_the_worst_case() {
     let classes = [
-        BilledAs::Standard,
-        BilledAs::Priority,
-        BilledAs::Flex,
-        BilledAs::Batch,
-        BilledAs::Ultrafast,
-        BilledAs::Unknown,
+        BillingTier::Standard,
+        BillingTier::Priority,
+        BillingTier::Flex,
+        BillingTier::Batch,
+        BillingTier::Ultrafast,
+        BillingTier::Unknown,
     ];
     for price in [haiku(), astra(), price([3, 15, 4, 0, 0], &[]), price([3, 15, 0, 2, 9], &[]), Price::free()] {
         for prompt in [0, 1, 999, 100_000, 100_001, 272_000, 272_001] {
@@ -246,9 +246,12 @@ fn media_prices_follow_the_tier_and_each_token_is_charged_once() {
     // Input: 1,400 text and image at $0.30, 500 audio at $1, 600 cached text at $0.03 and 1,500 cached audio at $0.10.
     // Output: 110 text at $2.50 and 1,290 image at $30.
     let [input, cached, output] = [420_000 + 500_000, 18_000 + 150_000, 275_000 + 38_700_000];
-    assert_eq!(flash.bill(&used, Terms::default()), Charge { nano_usd: input + cached + output, is_unpriced: false });
+    assert_eq!(
+        flash.bill(&used, BillingTerms::default()),
+        Charge { nano_usd: input + cached + output, is_unpriced: false }
+    );
     // This batch rate halves everything except cached input.
-    assert_eq!(cost(&flash, Usage { billed_as: BilledAs::Batch, ..used }), input / 2 + cached + output / 2);
+    assert_eq!(cost(&flash, Usage { billed_as: BillingTier::Batch, ..used }), input / 2 + cached + output / 2);
 }
 
 #[test]
@@ -269,16 +272,16 @@ fn conservative_rates_are_at_least_every_list_price() {
         usages.push(usage);
     }
     let text_only = price([1, 1, 0, 0, 0], &[]);
-    let conservative = Terms { is_conservative: true, ..Terms::default() };
+    let conservative = BillingTerms { is_conservative: true, ..BillingTerms::default() };
     for (name, listed) in crate::list_prices::all() {
         for usage in &usages {
-            let charge = listed.bill(usage, Terms::default());
+            let charge = listed.bill(usage, BillingTerms::default());
             assert!(
                 charge.is_unpriced || charge.nano_usd <= text_only.bill(usage, conservative).nano_usd,
                 "{name}: {usage:?}"
             );
         }
-        for billed_as in [BilledAs::Priority, BilledAs::Ultrafast] {
+        for billed_as in [BillingTier::Priority, BillingTier::Ultrafast] {
             let usage = Usage { billed_as, ..tokens(none, none, none) };
             let without_tiers = Price { rates: [].into(), ..listed.clone() };
             assert!(

@@ -2,7 +2,7 @@
 //! Unix epoch, and costs are in nano-USD.
 
 use super::Id;
-use crate::format::moment;
+use crate::format::rfc3339;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub struct Batch {
     /// The time at which the batch was created.
     pub created_at: u64,
     /// The parameters that the client requested.
-    pub terms: Terms,
+    pub terms: BatchParams,
     /// The current state of the batch.
     pub progress: Progress,
 }
@@ -65,7 +65,7 @@ impl Dialect {
 /// The immutable parameters with which a batch was created.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Terms {
+pub struct BatchParams {
     /// The endpoint to which the lines are sent.
     pub endpoint: String,
     /// The completion window, as the client specified it.
@@ -93,7 +93,7 @@ pub struct Terms {
 /// The reason why a batch starts no more lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ending {
+pub enum EndReason {
     /// The batch was canceled.
     Cancelled,
     /// The completion window has ended.
@@ -233,7 +233,7 @@ pub struct Progress {
     /// Whether the lines that are still at the provider's batch service are being recalled because time is running out.
     pub is_recalled: bool,
     /// The reason why the batch starts no more lines, and the time at which it stopped.
-    pub ending: Option<(Ending, u64)>,
+    pub ending: Option<(EndReason, u64)>,
     /// The errors that made the batch fail.
     pub problems: Vec<Problem>,
     /// The time since which no lines are running.
@@ -248,7 +248,7 @@ pub struct Progress {
 
 impl Progress {
     /// Stops the batch from starting more lines. Returns `false` if the batch was already ending or finalizing.
-    pub fn close(&mut self, why: Ending, now: u64) -> bool {
+    pub fn close(&mut self, why: EndReason, now: u64) -> bool {
         let is_open = self.ending.is_none() && self.finalizing_at.is_none();
         if is_open {
             (self.ending, self.paused, self.forecast) = (Some((why, now)), None, None);
@@ -269,7 +269,7 @@ impl Batch {
     }
 
     /// Parses a client-visible batch ID.
-    pub fn id_of(name: &str) -> Option<Id> {
+    pub fn parse_id(name: &str) -> Option<Id> {
         let digits = [Dialect::Openai, Dialect::Anthropic].into_iter().find_map(|of| name.strip_prefix(of.prefix()));
         crate::identity::parse_id(digits?)
     }
@@ -279,10 +279,10 @@ impl Batch {
         let progress = &self.progress;
         match (progress.ending.map(|(why, _)| why), progress.ended_at.is_some()) {
             (None, true) => "completed",
-            (Some(Ending::Cancelled), true) => "cancelled",
-            (Some(Ending::Expired), true) => "expired",
-            (Some(Ending::Failed), true) => "failed",
-            (Some(Ending::Cancelled), false) => "cancelling",
+            (Some(EndReason::Cancelled), true) => "cancelled",
+            (Some(EndReason::Expired), true) => "expired",
+            (Some(EndReason::Failed), true) => "failed",
+            (Some(EndReason::Cancelled), false) => "cancelling",
             (None, false) if progress.finalizing_at.is_none() => "in_progress",
             (_, false) => "finalizing",
         }
@@ -295,7 +295,7 @@ impl Batch {
 
     /// Estimates the cost of the unfinished lines from the successful lines. Input cost is extrapolated by size, and
     /// output cost by the number of lines.
-    pub fn cost_of_rest(&self) -> Option<u64> {
+    pub fn remaining_cost(&self) -> Option<u64> {
         let totals = &self.progress.totals;
         let terms = &self.terms;
         let costs = if self.progress.service_in_use().is_some() { totals.at_service } else { totals.here };
@@ -307,7 +307,7 @@ impl Batch {
 
     /// Returns the estimated total cost, once the sample lines have a result.
     pub fn estimate(&self) -> Option<u64> {
-        let rest = self.cost_of_rest().filter(|_| self.has_sample())?;
+        let rest = self.remaining_cost().filter(|_| self.has_sample())?;
         Some(self.progress.totals.cost.saturating_add(rest))
     }
 
@@ -316,7 +316,7 @@ impl Batch {
         let progress = &self.progress;
         let forecast = progress.forecast.map(|forecast| {
             json!({
-                "earliest": moment(forecast.earliest), "likely": moment(forecast.likely), "latest": moment(forecast.latest),
+                "earliest": rfc3339(forecast.earliest), "likely": rfc3339(forecast.likely), "latest": rfc3339(forecast.latest),
                 "is_in_time": forecast.likely <= self.terms.expires_at, "past_weeks": forecast.weeks,
             })
         });

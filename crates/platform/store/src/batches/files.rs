@@ -1,7 +1,7 @@
 //! SQL storage for the metadata of batch files, including their owner and expiration time.
 
-use super::{Asked, BatchStore, Id, Page};
-use crate::db::sql::{Query, Row, sql, sql_among, sql_of};
+use super::{BatchStore, DbFuture, Id, Page};
+use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
 
 const COLUMNS: &str = "id, owner, key_id, purpose, filename, bytes, created_at, expires_at";
 
@@ -37,75 +37,77 @@ impl File {
 impl BatchStore {
     /// Registers a file before any content is written, so that the file is purged even if its writer dies. The file is
     /// not visible yet.
-    pub fn begin_file(&self, file: &File) -> Asked<'_, u64> {
-        let insert = sql_of(format!("INSERT INTO batch_files ({COLUMNS}) VALUES ($1, $2, $3, '', '', NULL, $4, $5)"));
+    pub fn register_file(&self, file: &File) -> DbFuture<'_, u64> {
+        let insert =
+            dynamic_sql(format!("INSERT INTO batch_files ({COLUMNS}) VALUES ($1, $2, $3, '', '', NULL, $4, $5)"));
         self.run(insert.bind(file.id).bind(file.owner).bind(file.key_id).bind(file.created_at).bind(file.expires_at))
     }
 
     /// Marks a file as completely written, which makes it visible.
-    pub fn complete_file(&self, file: &File) -> Asked<'_, u64> {
-        self.run(completion(file))
+    pub fn complete_file(&self, file: &File) -> DbFuture<'_, u64> {
+        self.run(completion_query(file))
     }
 
     /// Returns the file with this ID if it belongs to `owner`, is complete and has not expired.
-    pub fn file(&self, owner: Id, id: Id, now: u64) -> Asked<'_, Option<File>> {
+    pub fn file(&self, owner: Id, id: Id, now: u64) -> DbFuture<'_, Option<File>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batch_files WHERE id = $1 AND owner = $2 AND expires_at > $3 AND bytes IS NOT NULL"
         );
-        Box::pin(async move { Ok(self.all(sql_of(text).bind(id).bind(owner).bind(now), read).await?.pop()) })
+        Box::pin(async move { Ok(self.fetch_all(dynamic_sql(text).bind(id).bind(owner).bind(now), read).await?.pop()) })
     }
 
     /// Returns a page of the owner's files that have either of two purposes.
-    pub fn files(&self, owner: Id, purposes: [&str; 2], page: Page, now: u64) -> Asked<'_, Vec<File>> {
+    pub fn files(&self, owner: Id, purposes: [&str; 2], page: Page, now: u64) -> DbFuture<'_, Vec<File>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batch_files WHERE owner = $3 AND expires_at > $4 AND purpose IN ($5, $6) AND bytes IS NOT NULL AND"
         );
-        self.all(page.of(&text).bind(owner).bind(now).bind(purposes[0]).bind(purposes[1]), read)
+        self.fetch_all(page.paginate(&text).bind(owner).bind(now).bind(purposes[0]).bind(purposes[1]), read)
     }
 
     /// Returns the bytes used by a key's files, including expired files that a batch still reads.
     ///
     /// Each file counts as at least 64 KiB. A file that is still being written counts as the maximum file size.
-    pub fn bytes_of_key(&self, key_id: Id, now: u64) -> Asked<'_, u64> {
+    pub fn bytes_used_by(&self, key_id: Id, now: u64) -> DbFuture<'_, u64> {
         let query = sql(
             "SELECT CAST(coalesce(sum(CASE WHEN bytes < 65536 THEN 65536 ELSE coalesce(bytes, $3) END), 0) AS BIGINT) AS bytes \
                          FROM batch_files WHERE key_id = $1 \
                          AND (expires_at > $2 OR id IN (SELECT input_file FROM batches WHERE kept_until IS NULL))",
         );
-        let sums = self.all(query.bind(key_id).bind(now).bind(File::BYTES_MAX), |row| row.whole("bytes"));
+        let sums = self.fetch_all(query.bind(key_id).bind(now).bind(File::BYTES_MAX), |row| row.unsigned("bytes"));
         Box::pin(async move { Ok(sums.await?.into_iter().sum()) })
     }
 
     /// Expires a file immediately.
-    pub fn expire_file(&self, id: Id) -> Asked<'_, u64> {
+    pub fn expire_file(&self, id: Id) -> DbFuture<'_, u64> {
         self.run(sql("UPDATE batch_files SET expires_at = 0 WHERE id = $1").bind(id))
     }
 
     /// Returns some of the expired files that no open batch reads, each with its size if it was written completely.
-    pub fn files_to_purge(&self, now: u64) -> Asked<'_, Vec<(Id, Option<u64>)>> {
+    pub fn files_to_purge(&self, now: u64) -> DbFuture<'_, Vec<(Id, Option<u64>)>> {
         let query = sql("SELECT id, bytes FROM batch_files WHERE purged_at IS NULL AND expires_at <= $1 \
                          AND id NOT IN (SELECT input_file FROM batches WHERE kept_until IS NULL) LIMIT $2");
-        self.all(query.bind(now).bind(PURGED_MAX), |row| Ok((row.bytes("id")?, row.optional_whole("bytes")?)))
+        self.fetch_all(query.bind(now).bind(PURGED_MAX), |row| Ok((row.bytes("id")?, row.optional_unsigned("bytes")?)))
     }
 
     /// Records that a file's content has been deleted, and clears the file name.
-    pub fn note_purged(&self, id: Id, now: u64) -> Asked<'_, u64> {
+    pub fn mark_purged(&self, id: Id, now: u64) -> DbFuture<'_, u64> {
         self.run(sql("UPDATE batch_files SET purged_at = $2, filename = '' WHERE id = $1").bind(id).bind(now))
     }
 
     /// Returns the IDs in `ids` whose files have been purged.
-    pub fn purged_among(&self, ids: &[Id]) -> Asked<'_, Vec<Id>> {
-        let query = sql_among("SELECT id FROM batch_files WHERE id IN ({}) AND purged_at + 0 > 0", ids.iter().copied());
-        self.all(query, |row| row.bytes("id"))
+    pub fn purged_among(&self, ids: &[Id]) -> DbFuture<'_, Vec<Id>> {
+        let query =
+            sql_with_list("SELECT id FROM batch_files WHERE id IN ({}) AND purged_at + 0 > 0", ids.iter().copied());
+        self.fetch_all(query, |row| row.bytes("id"))
     }
 
     /// Deletes the rows of files that were purged earlier than `before`.
-    pub fn forget_files(&self, before: u64) -> Asked<'_, u64> {
+    pub fn delete_purged_files(&self, before: u64) -> DbFuture<'_, u64> {
         self.run(sql("DELETE FROM batch_files WHERE purged_at < $1").bind(before))
     }
 }
 
-pub(super) fn completion(file: &File) -> Query {
+pub(super) fn completion_query(file: &File) -> Query {
     let update = sql("UPDATE batch_files SET purpose = $2, filename = $3, bytes = $4, expires_at = $5 WHERE id = $1");
     update.bind(file.id).bind(file.purpose.as_str()).bind(file.filename.as_str()).bind(file.bytes).bind(file.expires_at)
 }
@@ -117,8 +119,8 @@ fn read(row: &Row) -> Result<File, sqlx::Error> {
         key_id: row.bytes("key_id")?,
         purpose: row.text("purpose")?,
         filename: row.text("filename")?,
-        bytes: row.whole("bytes")?,
-        created_at: row.whole("created_at")?,
-        expires_at: row.whole("expires_at")?,
+        bytes: row.unsigned("bytes")?,
+        created_at: row.unsigned("created_at")?,
+        expires_at: row.unsigned("expires_at")?,
     })
 }

@@ -1,14 +1,14 @@
 //! The hourly history of a model's interactive usage: the usage totals of all requests, minus the lines of batches.
 
-use super::{Asked, BatchStore};
-use crate::db::sql::sql_among;
+use super::{BatchStore, DbFuture};
+use crate::db::sql::sql_with_list;
 use crate::db::sql::{Query, Row};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The usage in one hour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HourOfUse {
+pub struct HourlyUsage {
     /// The number of requests.
     pub calls: u64,
     /// The number of input tokens.
@@ -17,30 +17,34 @@ pub struct HourOfUse {
     pub output_tokens: u64,
 }
 
-const OF_ALL: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIGINT) AS calls, \
+const TOTAL_USAGE_SQL: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIGINT) AS calls, \
     CAST(sum(q.prompt_tokens) AS BIGINT) AS input, CAST(sum(q.completion_tokens) AS BIGINT) AS output \
     FROM usage_quarters AS q JOIN usage_groups AS g ON g.id = q.group_id \
     WHERE g.model IN ({}) AND q.calls > 0 AND q.quarter >= $9 AND q.quarter < $10 GROUP BY 1";
 
-const OF_BATCHES: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIGINT) AS calls, \
+const BATCH_USAGE_SQL: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIGINT) AS calls, \
     CAST(sum(q.prompt_tokens) AS BIGINT) AS input, CAST(sum(q.completion_tokens) AS BIGINT) AS output \
     FROM usage_sessions AS q JOIN batches AS b ON b.session_id = q.session_id \
     WHERE b.model IN ({}) AND q.quarter >= $9 AND q.quarter < $10 GROUP BY 1";
 
 /// The number of model names that the queries have parameters for.
-const NAMES: usize = 8;
+const MODEL_NAMES_MAX: usize = 8;
 
 impl BatchStore {
     /// Returns the interactive usage of a model under its first eight names, by hour since the Unix epoch. Hours
     /// without requests are omitted.
-    pub fn use_by_people<'a>(&'a self, names: &'a [String], hours: Range<u64>) -> Asked<'a, BTreeMap<u64, HourOfUse>> {
+    pub fn interactive_usage<'a>(
+        &'a self,
+        names: &'a [String],
+        hours: Range<u64>,
+    ) -> DbFuture<'a, BTreeMap<u64, HourlyUsage>> {
         let query = move |text| -> Query {
-            let names = (0..NAMES).map(|place| names.get(place).map_or("", String::as_str));
-            sql_among(text, names).bind(hours.start * 4).bind(hours.end * 4)
+            let names = (0..MODEL_NAMES_MAX).map(|place| names.get(place).map_or("", String::as_str));
+            sql_with_list(text, names).bind(hours.start * 4).bind(hours.end * 4)
         };
         Box::pin(async move {
-            let mut all: BTreeMap<_, _> = self.all(query(OF_ALL), read).await?.into_iter().collect();
-            for (hour, of_batches) in self.all(query(OF_BATCHES), read).await? {
+            let mut all: BTreeMap<_, _> = self.fetch_all(query(TOTAL_USAGE_SQL), read).await?.into_iter().collect();
+            for (hour, of_batches) in self.fetch_all(query(BATCH_USAGE_SQL), read).await? {
                 let used = all.entry(hour).or_default();
                 used.calls = used.calls.saturating_sub(of_batches.calls);
                 used.input_tokens = used.input_tokens.saturating_sub(of_batches.input_tokens);
@@ -51,9 +55,9 @@ impl BatchStore {
     }
 }
 
-fn read(row: &Row) -> Result<(u64, HourOfUse), sqlx::Error> {
-    let calls = row.whole("calls")?;
-    let input_tokens = row.whole("input")?;
-    let output_tokens = row.whole("output")?;
-    Ok((row.whole("hour")?, HourOfUse { calls, input_tokens, output_tokens }))
+fn read(row: &Row) -> Result<(u64, HourlyUsage), sqlx::Error> {
+    let calls = row.unsigned("calls")?;
+    let input_tokens = row.unsigned("input")?;
+    let output_tokens = row.unsigned("output")?;
+    Ok((row.unsigned("hour")?, HourlyUsage { calls, input_tokens, output_tokens }))
 }

@@ -1,28 +1,28 @@
 //! SQL storage for the lines of a batch. Workers claim lines and report results. Only the first result for a line is
 //! stored, whichever worker reports it.
 
-use super::{Asked, Batch, BatchStore, Ending, Id, Totals, Worker, commit, lock};
-use crate::db::Change;
-use crate::db::sql::{Query, Row, Value, sql, sql_among, sql_in_order, sql_of, unreadable};
+use super::{Batch, BatchStore, DbFuture, EndReason, Id, Totals, Worker, commit, lock};
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, Row, Value, decode_error, dynamic_sql, positional_sql, sql, sql_with_list};
 use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 /// The number of lines that one statement inserts. `WRITTEN` is the number of results that one statement writes.
-const INSERTED: usize = 500;
-const WRITTEN: usize = 16;
+const LINES_PER_INSERT: usize = 500;
+const RESULTS_PER_UPDATE: usize = 16;
 
-/// The number of lines that one statement lists. `NOTED` is the same for the statement that runs between the admission
+/// The number of lines that one statement lists. `SENT_PER_UPDATE` is the same for the statement that runs between the admission
 /// of lines and their upstream requests.
-const NAMED: usize = 512;
-const NOTED: usize = 8;
+const LINES_PER_QUERY: usize = 512;
+const SENT_PER_UPDATE: usize = 8;
 
 /// The maximum number of lines that are read at a time. `READ_BYTES_MAX` limits the size of their results.
 const READ_MAX: u64 = 1_000;
 const READ_BYTES_MAX: u64 = 8 << 20;
 
 /// The time for which a batch keeps waiting for lines at a provider after its completion window has ended.
-const REMOTE_US: u64 = 2 * 3_600_000_000;
+const REMOTE_GRACE_US: u64 = 2 * 3_600_000_000;
 
 /// A line of an input file, to be inserted with a new batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub struct Report {
 
 /// The response to a worker's report.
 #[derive(Clone, Debug)]
-pub struct Turn {
+pub struct WorkAssignment {
     /// The current state of the batch. A worker that is missing from the batch's workers has been declared dead.
     pub batch: Batch,
     /// The lines that the worker has claimed.
@@ -106,12 +106,12 @@ pub struct StoredResult {
     /// The client's ID for the line, as a JSON string.
     pub custom_id: String,
     /// The outcome of the line.
-    pub written: Written,
+    pub written: StoredOutcome,
 }
 
 /// The outcome of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Written {
+pub enum StoredOutcome {
     /// A successful response.
     Answer(Vec<u8>),
     /// An error response.
@@ -124,60 +124,60 @@ pub enum Written {
 
 impl BatchStore {
     /// Applies a worker's report and assigns more lines to the worker. Returns `None` if the batch does not exist.
-    pub fn turn<'a>(&'a self, id: Id, report: &'a Report) -> Asked<'a, Option<Turn>> {
-        self.ask(move |database| async move {
+    pub fn apply_report<'a>(&'a self, id: Id, report: &'a Report) -> DbFuture<'a, Option<WorkAssignment>> {
+        self.with_database(move |database| async move {
             let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(None) };
             if batch.progress.ended_at.is_some() {
-                return Ok(Some(Turn { batch, taken: Vec::new() }));
+                return Ok(Some(WorkAssignment { batch, taken: Vec::new() }));
             }
-            attend(&mut change, &mut batch, report).await?;
+            record_heartbeat(&mut change, &mut batch, report).await?;
             let mut taken = Vec::new();
             if batch.progress.finalizing_at.is_none() {
-                note_results(&mut change, &mut batch, &report.results).await?;
-                give_back(&mut change, id, report).await?;
+                store_results(&mut change, &mut batch, &report.results).await?;
+                release_lines(&mut change, id, report).await?;
                 let progress = &mut batch.progress;
                 if let Some(paused) = report.paused.as_ref().filter(|_| progress.ending.is_none()) {
                     progress.paused.clone_from(paused);
                 }
                 if report.now >= batch.terms.expires_at && progress.totals.done() < batch.terms.lines {
-                    progress.close(Ending::Expired, report.now);
+                    progress.close(EndReason::Expired, report.now);
                 }
                 if report.wanted > 0 && progress.workers.contains_key(&report.worker) {
-                    taken = take(&mut change, &batch, report).await?;
+                    taken = claim_lines(&mut change, &batch, report).await?;
                 }
-                if is_over(&mut change, &batch, report.now).await? {
+                if is_finished(&mut change, &batch, report.now).await? {
                     batch.progress.finalizing_at = Some(report.now);
                 }
             }
             commit(change, &batch).await?;
-            Ok(Some(Turn { batch, taken }))
+            Ok(Some(WorkAssignment { batch, taken }))
         })
     }
 
     /// Declares a worker dead, unless its heartbeat counter has advanced past `beat`.
-    pub fn lose(&self, id: Id, worker: u64, beat: u64) -> Asked<'_, ()> {
-        self.ask(move |database| async move {
+    pub fn mark_worker_dead(&self, id: Id, worker: u64, beat: u64) -> DbFuture<'_, ()> {
+        self.with_database(move |database| async move {
             let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(()) };
             if batch.progress.workers.get(&worker).is_some_and(|known| known.beat == beat) {
-                lose(&mut change, &mut batch, worker).await?;
+                requeue_lost_lines(&mut change, &mut batch, worker).await?;
             }
             commit(change, &batch).await
         })
     }
 
     /// Marks lines as sent upstream, or clears the mark. Returns the lines that still belong to this worker.
-    pub fn note_sent<'a>(&'a self, id: Id, worker: u64, lines: &'a [u64], is_sent: bool) -> Asked<'a, Vec<u64>> {
+    pub fn mark_sent<'a>(&'a self, id: Id, worker: u64, lines: &'a [u64], is_sent: bool) -> DbFuture<'a, Vec<u64>> {
         const UPDATE: &str = "UPDATE batch_lines SET is_sent = $1 \
                               WHERE batch_id = $2 AND line IN ($4, $5, $6, $7, $8, $9, $10, $11) AND worker = $3 AND state + 0 = 1 \
                               RETURNING line";
-        self.ask(move |database| async move {
+        self.with_database(move |database| async move {
             let mut change = database.begin().await?;
             let mut noted = Vec::new();
-            for lines in lines.chunks(NOTED) {
+            for lines in lines.chunks(SENT_PER_UPDATE) {
                 let update = sql(UPDATE).bind(u64::from(is_sent)).bind(id).bind(worker);
-                let lines = lines.iter().copied().cycle().take(NOTED).map(Value::from);
-                for row in change.all(update.bind_all(lines.collect::<Vec<_>>())).await? {
-                    noted.push(row.whole("line")?);
+                let lines = lines.iter().copied().cycle().take(SENT_PER_UPDATE).map(Value::from);
+                for row in change.fetch_all(update.bind_all(lines.collect::<Vec<_>>())).await? {
+                    noted.push(row.unsigned("line")?);
                 }
             }
             change.commit().await.map(|()| noted)
@@ -185,12 +185,12 @@ impl BatchStore {
     }
 
     /// Records the ID of the provider's batch that contains these lines.
-    pub fn note_remote<'a>(&'a self, id: Id, lines: &'a [u64], remote: &'a str) -> Asked<'a, ()> {
-        self.ask(move |database| async move {
+    pub fn set_remote_id<'a>(&'a self, id: Id, lines: &'a [u64], remote: &'a str) -> DbFuture<'a, ()> {
+        self.with_database(move |database| async move {
             let Some((mut change, _)) = lock(database, id).await? else { return Ok(()) };
-            for lines in lines.chunks(NAMED) {
+            for lines in lines.chunks(LINES_PER_QUERY) {
                 let text = "UPDATE batch_lines SET remote = $514 WHERE batch_id = $513 AND line IN ({})";
-                change.run(among(text, lines).bind(id).bind(remote)).await?;
+                change.run(query_for_lines(text, lines).bind(id).bind(remote)).await?;
             }
             change.commit().await
         })
@@ -198,31 +198,37 @@ impl BatchStore {
 
     /// Returns the next page of lines with their results, starting at index `from`. The page is empty after the last
     /// line.
-    pub fn results(&self, id: Id, from: u64) -> Asked<'_, Vec<StoredResult>> {
-        self.ask(move |database| async move {
+    pub fn results(&self, id: Id, from: u64) -> DbFuture<'_, Vec<StoredResult>> {
+        self.with_database(move |database| async move {
             let sizes =
                 sql("SELECT line, CAST(coalesce(octet_length(result), 0) AS BIGINT) AS bytes FROM batch_lines \
                              WHERE batch_id = $1 AND line >= $2 ORDER BY line LIMIT $3");
             let mut end = from;
             let mut bytes = 0;
-            for row in database.all(sizes.bind(id).bind(from).bind(READ_MAX)).await? {
+            for row in database.fetch_all(sizes.bind(id).bind(from).bind(READ_MAX)).await? {
                 if bytes < READ_BYTES_MAX {
-                    (end, bytes) = (row.whole("line")? + 1, bytes + row.whole("bytes")?);
+                    (end, bytes) = (row.unsigned("line")? + 1, bytes + row.unsigned("bytes")?);
                 }
             }
             let query = sql("SELECT line, custom_id, state, result FROM batch_lines \
                              WHERE batch_id = $1 AND line >= $2 AND line < $3 ORDER BY line");
-            database.all(query.bind(id).bind(from).bind(end)).await?.iter().map(|row| stored(id, row)).collect()
+            database
+                .fetch_all(query.bind(id).bind(from).bind(end))
+                .await?
+                .iter()
+                .map(|row| read_result(id, row))
+                .collect()
         })
     }
 }
 
-pub(super) async fn insert(change: &mut Change, id: Id, lines: &[NewLine]) -> Result<(), sqlx::Error> {
-    const BEGIN: &str = "INSERT INTO batch_lines (batch_id, line, custom_id, start, bytes) VALUES";
-    static MANY: LazyLock<[String; 2]> = LazyLock::new(|| {
+pub(super) async fn insert(change: &mut DbTransaction, id: Id, lines: &[NewLine]) -> Result<(), sqlx::Error> {
+    const INSERT_PREFIX: &str = "INSERT INTO batch_lines (batch_id, line, custom_id, start, bytes) VALUES";
+    static BULK_INSERT_SQL: LazyLock<[String; 2]> = LazyLock::new(|| {
         let row = |at: usize| format!("(${}, ${}, ${}, ${}, ${})", at + 1, at + 2, at + 3, at + 4, at + 5);
-        let numbered: Vec<_> = (0..INSERTED).map(|line| row(5 * line)).collect();
-        [numbered.join(", "), ["(?, ?, ?, ?, ?)"; INSERTED].join(", ")].map(|rows| format!("{BEGIN} {rows}"))
+        let numbered: Vec<_> = (0..LINES_PER_INSERT).map(|line| row(5 * line)).collect();
+        [numbered.join(", "), ["(?, ?, ?, ?, ?)"; LINES_PER_INSERT].join(", ")]
+            .map(|rows| format!("{INSERT_PREFIX} {rows}"))
     });
     let mut number = 0;
     let mut values = |lines: &[NewLine]| {
@@ -234,26 +240,26 @@ pub(super) async fn insert(change: &mut Change, id: Id, lines: &[NewLine]) -> Re
         }
         values
     };
-    let whole = lines.chunks_exact(INSERTED);
+    let whole = lines.chunks_exact(LINES_PER_INSERT);
     let rest = whole.remainder();
     for lines in whole {
-        change.run(sql_in_order(&MANY[0], &MANY[1]).bind_all(values(lines))).await?;
+        change.run(positional_sql(&BULK_INSERT_SQL[0], &BULK_INSERT_SQL[1]).bind_all(values(lines))).await?;
     }
     for line in rest.chunks(1) {
-        change.run(sql_of(format!("{BEGIN} ($1, $2, $3, $4, $5)")).bind_all(values(line))).await?;
+        change.run(dynamic_sql(format!("{INSERT_PREFIX} ($1, $2, $3, $4, $5)")).bind_all(values(line))).await?;
     }
     Ok(())
 }
 
 /// Records a worker's join, heartbeat or departure. When a node's new process joins, the workers of its earlier
 /// processes are declared dead immediately.
-async fn attend(change: &mut Change, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
+async fn record_heartbeat(change: &mut DbTransaction, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
     if let Some(own) = report.joins {
         let is_earlier = |known: &Worker| known.node == own.node && known.process != own.process;
         let workers = batch.progress.workers.iter();
         let earlier: Vec<u64> = workers.filter(|(_, known)| is_earlier(known)).map(|(&worker, _)| worker).collect();
         for worker in earlier {
-            lose(change, batch, worker).await?;
+            requeue_lost_lines(change, batch, worker).await?;
         }
         batch.progress.workers.insert(report.worker, own);
     }
@@ -267,21 +273,26 @@ async fn attend(change: &mut Change, batch: &mut Batch, report: &Report) -> Resu
 }
 
 /// Requeues the lines of a dead worker, except for lines whose second attempt was lost with the worker.
-async fn lose(change: &mut Change, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
+async fn requeue_lost_lines(change: &mut DbTransaction, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
     batch.progress.workers.remove(&worker);
     let twice = sql("UPDATE batch_lines SET state = 4 \
                      WHERE batch_id = $1 AND state = 1 AND worker = $2 AND is_sent = 1 AND was_lost = 1 RETURNING bytes");
-    for row in change.all(twice.bind(batch.id).bind(worker)).await? {
-        batch.progress.totals.add(&Totals { failed: 1, bytes: row.whole("bytes")?, ..Totals::default() });
+    for row in change.fetch_all(twice.bind(batch.id).bind(worker)).await? {
+        batch.progress.totals.add(&Totals { failed: 1, bytes: row.unsigned("bytes")?, ..Totals::default() });
     }
     let others = sql("UPDATE batch_lines SET state = 0, was_lost = was_lost + is_sent, is_sent = 0 \
                       WHERE batch_id = $1 AND state = 1 AND worker = $2");
     change.run(others.bind(batch.id).bind(worker)).await.map(drop)
 }
 
-async fn note_results(change: &mut Change, batch: &mut Batch, results: &[LineResult]) -> Result<(), sqlx::Error> {
-    static TEXT: LazyLock<String> = LazyLock::new(|| {
-        let of_each = |part: &dyn Fn(usize) -> String| (0..WRITTEN).map(|at| part(3 * at + 2)).collect::<Vec<_>>();
+async fn store_results(
+    change: &mut DbTransaction,
+    batch: &mut Batch,
+    results: &[LineResult],
+) -> Result<(), sqlx::Error> {
+    static UPDATE_SQL: LazyLock<String> = LazyLock::new(|| {
+        let of_each =
+            |part: &dyn Fn(usize) -> String| (0..RESULTS_PER_UPDATE).map(|at| part(3 * at + 2)).collect::<Vec<_>>();
         let case = |offset: usize| of_each(&|at| format!("WHEN ${at} THEN ${}", at + offset)).join(" ");
         format!(
             "UPDATE batch_lines SET state = CASE line {} END, result = CASE line {} END \
@@ -291,18 +302,18 @@ async fn note_results(change: &mut Change, batch: &mut Batch, results: &[LineRes
             of_each(&|at| format!("${at}")).join(", ")
         )
     });
-    for results in results.chunks(WRITTEN) {
-        let values = (0..WRITTEN).flat_map(|at| match results.get(at) {
+    for results in results.chunks(RESULTS_PER_UPDATE) {
+        let values = (0..RESULTS_PER_UPDATE).flat_map(|at| match results.get(at) {
             Some(result) => {
                 let state: u64 = if result.totals.answered > 0 { 2 } else { 3 };
-                let text = encryption::sealed(&place(batch.id, result.number), &result.text);
+                let text = encryption::encrypt(&encryption_context(batch.id, result.number), &result.text);
                 [result.number.into(), state.into(), Value::Bytes(Some(text))]
             }
             None => [Value::from(-1_i64), Value::Whole(None), Value::Bytes(None)],
         });
-        let update = sql(&TEXT).bind(batch.id).bind_all(values.collect::<Vec<_>>());
-        for row in change.all(update).await? {
-            let number = row.whole("line")?;
+        let update = sql(&UPDATE_SQL).bind(batch.id).bind_all(values.collect::<Vec<_>>());
+        for row in change.fetch_all(update).await? {
+            let number = row.unsigned("line")?;
             if let Some(result) = results.iter().find(|result| result.number == number) {
                 batch.progress.totals.add(&result.totals);
             }
@@ -311,21 +322,23 @@ async fn note_results(change: &mut Change, batch: &mut Batch, results: &[LineRes
     Ok(())
 }
 
-async fn give_back(change: &mut Change, id: Id, report: &Report) -> Result<(), sqlx::Error> {
-    const SOME: &str = "UPDATE batch_lines SET state = 0, is_sent = 0 \
+async fn release_lines(change: &mut DbTransaction, id: Id, report: &Report) -> Result<(), sqlx::Error> {
+    const RELEASE_SQL: &str = "UPDATE batch_lines SET state = 0, is_sent = 0 \
                         WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
-    const UNANSWERED: &str = "UPDATE batch_lines SET state = 0, remote = '' \
+    const RELEASE_REMOTE_SQL: &str = "UPDATE batch_lines SET state = 0, remote = '' \
                               WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
     let mut unknown = Vec::new();
     if let Some(holds) = &report.holds {
         let all = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 AND worker = $2");
-        for row in change.all(all.bind(id).bind(report.worker)).await? {
-            unknown.extend(Some(row.whole("line")?).filter(|line| !holds.contains(line)));
+        for row in change.fetch_all(all.bind(id).bind(report.worker)).await? {
+            unknown.extend(Some(row.unsigned("line")?).filter(|line| !holds.contains(line)));
         }
     }
-    for (text, lines) in [(SOME, &unknown), (SOME, &report.given_back), (UNANSWERED, &report.unanswered)] {
-        for lines in lines.chunks(NAMED) {
-            change.run(among(text, lines).bind(id).bind(report.worker)).await?;
+    for (text, lines) in
+        [(RELEASE_SQL, &unknown), (RELEASE_SQL, &report.given_back), (RELEASE_REMOTE_SQL, &report.unanswered)]
+    {
+        for lines in lines.chunks(LINES_PER_QUERY) {
+            change.run(query_for_lines(text, lines).bind(id).bind(report.worker)).await?;
         }
     }
     if report.leaves {
@@ -338,7 +351,7 @@ async fn give_back(change: &mut Change, id: Id, report: &Report) -> Result<(), s
 
 /// Assigns the first pending lines to a worker. If the batch is ending, only lines at a provider are assigned, because
 /// their usage must still be recorded.
-async fn take(change: &mut Change, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
+async fn claim_lines(change: &mut DbTransaction, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
     let (which, before) = match batch.progress.ending {
         None => ("", report.before),
         Some(_) if may_have_remote(batch, report.now) => ("AND remote <> ''", u64::MAX),
@@ -349,63 +362,64 @@ async fn take(change: &mut Change, batch: &Batch, report: &Report) -> Result<Vec
          WHERE batch_id = $1 AND state = 0 AND line < $2 {which} ORDER BY line LIMIT $3"
     );
     let mut taken = Vec::new();
-    for row in change.all(sql_of(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
-        let number = row.whole("line")?;
-        let start = row.whole("start")?;
-        let bytes = row.whole("bytes")?;
+    for row in change.fetch_all(dynamic_sql(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
+        let number = row.unsigned("line")?;
+        let start = row.unsigned("start")?;
+        let bytes = row.unsigned("bytes")?;
         taken.push(Line { number, start, bytes, remote: row.optional_text("remote")? });
     }
     if let Some((first, last)) = taken.first().zip(taken.last()) {
         let update = format!(
             "UPDATE batch_lines SET state = 1, worker = $2 WHERE batch_id = $1 AND state = 0 AND line >= $3 AND line <= $4 {which}"
         );
-        change.run(sql_of(update).bind(batch.id).bind(report.worker).bind(first.number).bind(last.number)).await?;
+        change.run(dynamic_sql(update).bind(batch.id).bind(report.worker).bind(first.number).bind(last.number)).await?;
     }
     Ok(taken)
 }
 
 fn may_have_remote(batch: &Batch, now: u64) -> bool {
-    batch.progress.service.is_some() && now < batch.terms.expires_at + REMOTE_US
+    batch.progress.service.is_some() && now < batch.terms.expires_at + REMOTE_GRACE_US
 }
 
 /// Returns whether the batch expects no more results.
-async fn is_over(change: &mut Change, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
+async fn is_finished(change: &mut DbTransaction, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
     if batch.progress.totals.done() >= batch.terms.lines {
         return Ok(true);
     }
     if batch.progress.ending.is_none() {
         return Ok(false);
     }
-    if now >= batch.terms.expires_at + REMOTE_US {
+    if now >= batch.terms.expires_at + REMOTE_GRACE_US {
         return Ok(true);
     }
     let taken = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 LIMIT 1");
     let remote = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 0 AND remote <> '' LIMIT 1");
-    Ok(change.first(taken.bind(batch.id)).await?.is_none()
-        && !(may_have_remote(batch, now) && change.first(remote.bind(batch.id)).await?.is_some()))
+    Ok(change.fetch_optional(taken.bind(batch.id)).await?.is_none()
+        && !(may_have_remote(batch, now) && change.fetch_optional(remote.bind(batch.id)).await?.is_some()))
 }
 
-/// Builds a statement whose first [`NAMED`] parameters are these lines.
-fn among(text: &'static str, lines: &[u64]) -> Query {
-    sql_among(text, lines.iter().copied().cycle().take(NAMED))
+/// Builds a statement whose first [`LINES_PER_QUERY`] parameters are these lines.
+fn query_for_lines(text: &'static str, lines: &[u64]) -> Query {
+    sql_with_list(text, lines.iter().copied().cycle().take(LINES_PER_QUERY))
 }
 
 /// Returns the context to which the encrypted result of a line is bound.
-fn place(id: Id, line: u64) -> String {
+fn encryption_context(id: Id, line: u64) -> String {
     format!("{}/{line}", hex::encode(id))
 }
 
-fn stored(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
-    let number = row.whole("line")?;
+fn read_result(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
+    let number = row.unsigned("line")?;
     let text = || {
-        let opened = encryption::opened(&place(id, number), row.optional_blob("result")?.unwrap_or_default());
-        opened.map_err(|_| unreadable("result", "is encrypted with a key that this node does not have"))
+        let opened =
+            encryption::decrypt(&encryption_context(id, number), row.optional_blob("result")?.unwrap_or_default());
+        opened.map_err(|_| decode_error("result", "is encrypted with a key that this node does not have"))
     };
-    let written = match row.whole("state")? {
-        2 => Written::Answer(text()?),
-        3 => Written::Error(text()?),
-        4 => Written::Lost,
-        _ => Written::Nothing,
+    let written = match row.unsigned("state")? {
+        2 => StoredOutcome::Answer(text()?),
+        3 => StoredOutcome::Error(text()?),
+        4 => StoredOutcome::Lost,
+        _ => StoredOutcome::Nothing,
     };
     Ok(StoredResult { number, custom_id: row.text("custom_id")?, written })
 }

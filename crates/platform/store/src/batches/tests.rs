@@ -1,7 +1,7 @@
 //! Tests that lines are claimed, lost and completed in the same way on both databases, without full table scans.
 
 use super::*;
-use crate::db::query_plans::none_scans;
+use crate::db::query_plans::assert_no_scans;
 
 const ID: Id = [7; 16];
 
@@ -12,12 +12,12 @@ async fn on_both(test: impl AsyncFn(&BatchStore)) {
     for url in [format!("sqlite:{}", dir.path().join("i.db").display()), postgres] {
         let identity = Identity::open(&url).await.unwrap();
         test(&BatchStore::new(identity.clone())).await;
-        none_scans(identity.database()).await;
+        assert_no_scans(identity.database()).await;
     }
 }
 
 async fn begin(store: &BatchStore, lines: u64) {
-    let terms = Terms { lines, bytes: 10 * lines, expires_at: 1_000, ..Terms::default() };
+    let terms = BatchParams { lines, bytes: 10 * lines, expires_at: 1_000, ..BatchParams::default() };
     let line = |at: u64| NewLine { custom_id: format!("\"{at}\""), start: 10 * at, bytes: 10 };
     let lines: Vec<_> = (0..lines).map(line).collect();
     store.create(&Batch { id: ID, input_file: [1; 16], terms, ..Batch::default() }, &lines, None).await.unwrap();
@@ -34,16 +34,16 @@ fn answers(worker: u64, lines: impl IntoIterator<Item = u64>) -> Report {
     Report { worker, results: lines.into_iter().map(result).collect(), ..Report::default() }
 }
 
-async fn turn(store: &BatchStore, report: Report) -> Turn {
-    store.turn(ID, &report).await.unwrap().unwrap()
+async fn turn(store: &BatchStore, report: Report) -> WorkAssignment {
+    store.apply_report(ID, &report).await.unwrap().unwrap()
 }
 
-fn numbers(turn: &Turn) -> Vec<u64> {
+fn numbers(turn: &WorkAssignment) -> Vec<u64> {
     turn.taken.iter().map(|line| line.number).collect()
 }
 
 async fn sent(store: &BatchStore, worker: u64, lines: &[u64], is_sent: bool) -> Vec<u64> {
-    let mut noted = store.note_sent(ID, worker, lines, is_sent).await.unwrap();
+    let mut noted = store.mark_sent(ID, worker, lines, is_sent).await.unwrap();
     noted.sort_unstable();
     noted
 }
@@ -55,11 +55,11 @@ async fn a_line_keeps_its_first_result_and_is_retried_once_when_lost() {
         assert_eq!(numbers(&turn(store, joins(1, 3)).await), [0, 1, 2]);
         let unheard = turn(store, Report { holds: Some([0].into()), joins: None, ..joins(1, 2) }).await;
         assert_eq!(numbers(&unheard), [1, 2]);
-        store.lose(ID, 1, 1).await.unwrap();
+        store.mark_worker_dead(ID, 1, 1).await.unwrap();
         assert_eq!(numbers(&turn(store, joins(2, 1)).await), [3], "it has had a turn since");
         assert_eq!(sent(store, 1, &[0, 1, 2], true).await, [0, 1, 2]);
         assert_eq!(sent(store, 1, &[2], false).await, [2]);
-        store.lose(ID, 1, 2).await.unwrap();
+        store.mark_worker_dead(ID, 1, 2).await.unwrap();
         let again = turn(store, joins(3, 3)).await;
         assert_eq!(numbers(&again), [0, 1, 2]);
         assert!(sent(store, 1, &[1], true).await.is_empty());
@@ -77,7 +77,10 @@ async fn a_line_keeps_its_first_result_and_is_retried_once_when_lost() {
 
         let results = store.results(ID, 0).await.unwrap();
         let written: Vec<_> = results[..3].iter().map(|result| result.written.clone()).collect();
-        assert_eq!(written, [Written::Answer(b"by 1".to_vec()), Written::Lost, Written::Answer(b"by 4".to_vec())]);
+        assert_eq!(
+            written,
+            [StoredOutcome::Answer(b"by 1".to_vec()), StoredOutcome::Lost, StoredOutcome::Answer(b"by 4".to_vec())]
+        );
         assert_eq!((results.len(), results[502].custom_id.as_str()), (503, "\"502\""));
         assert!(
             store.end(ID, &[None, None], 5, 50).await.unwrap() && !store.end(ID, &[None, None], 6, 60).await.unwrap()
@@ -93,9 +96,9 @@ async fn a_line_keeps_its_first_result_and_is_retried_once_when_lost() {
 async fn an_expiring_batch_waits_for_running_and_provider_side_lines() {
     on_both(async |store| {
         begin(store, 5).await;
-        store.change(ID, |progress| progress.service = Some("there".to_owned())).await.unwrap();
+        store.update_progress(ID, |progress| progress.service = Some("there".to_owned())).await.unwrap();
         assert_eq!(numbers(&turn(store, Report { before: 3, ..joins(1, 9) }).await), [0, 1, 2]);
-        store.note_remote(ID, &[1, 2], "b").await.unwrap();
+        store.set_remote_id(ID, &[1, 2], "b").await.unwrap();
         turn(store, Report { leaves: true, ..answers(1, [0]) }).await;
         let late = turn(store, Report { now: 1_000, ..joins(2, 9) }).await;
         assert_eq!((numbers(&late), late.batch.progress.finalizing_at), (vec![1, 2], None));
@@ -106,7 +109,7 @@ async fn an_expiring_batch_waits_for_running_and_provider_side_lines() {
         let listed =
             store.batches(Some((Id::default(), Dialect::Openai)), Page { most: 5, ..Page::default() }, 0).await;
         assert_eq!(listed.unwrap()[0].status(), "expired");
-        assert!(store.use_by_people(&["m".to_owned()], 0..24).await.unwrap().is_empty());
+        assert!(store.interactive_usage(&["m".to_owned()], 0..24).await.unwrap().is_empty());
     })
     .await;
 }
@@ -115,12 +118,12 @@ async fn an_expiring_batch_waits_for_running_and_provider_side_lines() {
 async fn a_file_belongs_to_its_owner_until_expiry_and_is_purged_when_unused() {
     on_both(async |store| {
         let file = File { id: [1; 16], owner: [2; 16], purpose: "batch".into(), expires_at: 100, ..File::default() };
-        store.begin_file(&file).await.unwrap();
+        store.register_file(&file).await.unwrap();
         assert_eq!(store.file(file.owner, file.id, 0).await.unwrap(), None, "it is being written");
         store.complete_file(&file).await.unwrap();
         let page = Page { most: 5, ..Page::default() };
         assert_eq!(store.files(file.owner, ["batch", ""], page, 99).await.unwrap(), std::slice::from_ref(&file));
-        assert_eq!(store.bytes_of_key(file.key_id, 99).await.unwrap(), 65_536);
+        assert_eq!(store.bytes_used_by(file.key_id, 99).await.unwrap(), 65_536);
         assert_eq!(store.file([3; 16], file.id, 0).await.unwrap(), None);
         assert_eq!(store.file(file.owner, file.id, 100).await.unwrap(), None);
         begin(store, 1).await;
@@ -128,9 +131,9 @@ async fn a_file_belongs_to_its_owner_until_expiry_and_is_purged_when_unused() {
         store.end(ID, &[None, None], 100, 200).await.unwrap();
         assert_eq!(store.files_to_purge(100).await.unwrap(), [(file.id, Some(0))]);
         assert_eq!(store.purged_among(&[file.id]).await.unwrap().len(), 0);
-        store.note_purged(file.id, 100).await.unwrap();
+        store.mark_purged(file.id, 100).await.unwrap();
         assert_eq!(store.purged_among(&[file.id, ID]).await.unwrap(), [file.id]);
-        assert_eq!((store.forget_files(101).await.unwrap(), store.forget_batches(201).await.unwrap()), (1, 1));
+        assert_eq!((store.delete_purged_files(101).await.unwrap(), store.delete_expired(201).await.unwrap()), (1, 1));
     })
     .await;
 }
@@ -141,7 +144,7 @@ fn the_estimate_uses_prompt_length_and_response_count() {
     let at_service = Costs { prompts: 50, answers: 100 };
     let totals =
         Totals { answered: 100, bytes: 1_000, answered_bytes: 1_000, cost: 300, here, at_service, ..Totals::default() };
-    let terms = Terms { lines: 300, bytes: 11_000, ..Terms::default() };
+    let terms = BatchParams { lines: 300, bytes: 11_000, ..BatchParams::default() };
     let mut batch = Batch { terms, progress: Progress { totals, ..Progress::default() }, ..Batch::default() };
     assert_eq!(batch.estimate(), Some(300 + 1_000 + 400));
     batch.progress.service = Some("there".to_owned());
@@ -168,7 +171,7 @@ async fn open_batches_are_counted_limited_and_paged_and_keys_take_turns() {
         assert_eq!((ids(&first), ids(&second), end), (vec![2, 3, 4, 5], vec![6, 7], None));
         assert_eq!(store.batch([1; 16], 9).await.unwrap().unwrap().id, [1; 16]);
         assert_eq!(store.remove([2; 16]).await.unwrap(), 0, "an open batch cannot be deleted");
-        assert_eq!(store.forget_batches(10).await.unwrap(), 1);
+        assert_eq!(store.delete_expired(10).await.unwrap(), 1);
     })
     .await;
 }

@@ -6,7 +6,7 @@
 
 use crate::db::Database;
 use crate::db::sql::{Query, sql};
-use crate::disk_share::{reserve, to_free};
+use crate::disk_share::{bytes_to_free, reserve};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 
@@ -37,9 +37,9 @@ struct StoredSizes {
 
 impl Space {
     /// Returns the bytes that a key must free for a new response, or `None` if the response cannot fit.
-    pub(super) fn to_free(&self, owner: Owner, size: u64, most: u64) -> Option<u64> {
+    pub(super) fn bytes_to_free(&self, owner: Owner, size: u64, most: u64) -> Option<u64> {
         let known = self.known.lock();
-        to_free(known.held.get(&owner).copied().unwrap_or(0), known.total, size, most)
+        bytes_to_free(known.held.get(&owner).copied().unwrap_or(0), known.total, size, most)
     }
 
     /// Returns the bytes that must be freed across all keys to preserve the reserve for new keys.
@@ -49,7 +49,7 @@ impl Space {
 
     /// Records a size change for a response created at `made_wall_us`. Returns whether this is the first unwritten
     /// change.
-    pub(super) fn count(&self, owner: Owner, made_wall_us: u64, bytes: i64) -> bool {
+    pub(super) fn record_change(&self, owner: Owner, made_wall_us: u64, bytes: i64) -> bool {
         let mut known = self.known.lock();
         let is_first = known.unwritten.is_empty();
         *known.unwritten.entry((owner, made_wall_us / HOUR_US)).or_default() += bytes;
@@ -58,7 +58,7 @@ impl Space {
     }
 
     /// Loads the sizes from the database, unless they are already loaded.
-    pub(super) async fn learn(&self, database: &Database) -> Result<(), sqlx::Error> {
+    pub(super) async fn ensure_loaded(&self, database: &Database) -> Result<(), sqlx::Error> {
         if self.known.lock().is_read {
             return Ok(());
         }
@@ -67,7 +67,7 @@ impl Space {
     }
 
     /// Writes this node's changes to the database and reads the totals of all nodes.
-    pub(super) async fn settle(&self, database: &Database) -> Result<(), sqlx::Error> {
+    pub(super) async fn flush(&self, database: &Database) -> Result<(), sqlx::Error> {
         let _only_one = self.settling.lock().await;
         self.write_and_read(database).await
     }
@@ -82,8 +82,8 @@ impl Space {
             return Err(error);
         }
         let sums = sql("SELECT key_id, CAST(sum(bytes) AS BIGINT) AS bytes FROM responses_held GROUP BY key_id");
-        let sums = database.all(sums).await?;
-        let sums = sums.iter().map(|row| Ok((row.bytes("key_id")?, row.whole("bytes")?)));
+        let sums = database.fetch_all(sums).await?;
+        let sums = sums.iter().map(|row| Ok((row.bytes("key_id")?, row.unsigned("bytes")?)));
         let held = sums.collect::<Result<HashMap<Owner, u64>, sqlx::Error>>()?;
         let mut known = self.known.lock();
         let unwritten = std::mem::take(&mut known.unwritten);

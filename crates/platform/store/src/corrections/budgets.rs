@@ -2,7 +2,7 @@
 
 use super::plan::Call;
 use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef, StoreError};
-use ledger::model::{Counted, QuotaKind, Scope, ScopeKind, TenantLimits, Windows};
+use ledger::model::{CountedQuotas, QuotaKind, Scope, ScopeKind, TenantLimits, Windows};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
@@ -21,13 +21,13 @@ pub struct BudgetWindow {
     pub window: u64,
 }
 
-type Known = Option<(TenantLimits, Vec<ModelQuotas>)>;
+type CachedLimits = Option<(TenantLimits, Vec<ModelQuotas>)>;
 
 /// A cache of the limits of keys, users and teams, each read from the database once.
 #[derive(Debug)]
 pub struct Budgets<'a> {
     identity: &'a Identity,
-    known: HashMap<Scope, Known>,
+    known: HashMap<Scope, CachedLimits>,
 }
 
 impl<'a> Budgets<'a> {
@@ -41,42 +41,43 @@ impl<'a> Budgets<'a> {
     /// # Errors
     /// See [`StoreError`].
     pub async fn limits(&mut self, of: &BudgetWindow) -> Result<Option<TenantLimits>, StoreError> {
-        let Some((own, groups)) = self.of(of.owner).await? else { return Ok(None) };
+        let Some((own, groups)) = self.load(of.owner).await? else { return Ok(None) };
         Ok(groups.iter().map(|group| group.tenant(own)).chain([*own]).find(|limits| limits.scope == of.scope))
     }
 
     /// Returns the budget windows that a request counted against and that are still open at `now`. `names` are the
     /// names of the request's model.
-    pub(super) async fn windows_of(
+    pub(super) async fn open_windows(
         &mut self,
         call: &Call,
         names: &[&str],
         now: Windows,
     ) -> Result<Vec<BudgetWindow>, StoreError> {
         let mut all = Vec::new();
-        if call.counted == Counted::default() {
+        if call.counted == CountedQuotas::default() {
             return Ok(all);
         }
         for (kind, id) in KINDS.into_iter().zip(call.owners) {
             let Some(owner) = id.map(|id| Scope { kind, id }) else { continue };
-            let Some((own, groups)) = self.of(owner).await? else { continue };
-            let [then, now] =
-                [call.counted.windows, now].map(|windows| own.clock.map_or(windows, |clock| windows.at(clock.ahead)));
-            for kind in QuotaKind::ALL.into_iter().filter(|kind| kind.is_money() && then.of(*kind) + 1 >= now.of(*kind))
+            let Some((own, groups)) = self.load(owner).await? else { continue };
+            let [then, now] = [call.counted.windows, now]
+                .map(|windows| own.clock.map_or(windows, |clock| windows.with_offset(clock.ahead)));
+            for kind in
+                QuotaKind::ALL.into_iter().filter(|kind| kind.is_budget() && then.get(*kind) + 1 >= now.get(*kind))
             {
                 let has_counted = |group: &&ModelQuotas| {
-                    group.since(kind).is_some_and(|since| since <= call.place.started_at)
+                    group.counted_since(kind).is_some_and(|since| since <= call.place.started_at)
                         && names.iter().any(|name| group.patterns().allows(name))
                 };
-                let own = (call.counted.quotas & Counted::bit(owner.kind, kind) != 0).then_some(owner);
+                let own = (call.counted.quotas & CountedQuotas::bit(owner.kind, kind) != 0).then_some(owner);
                 let scopes = groups.iter().filter(has_counted).map(|group| group.scope(owner)).chain(own);
-                all.extend(scopes.map(|scope| BudgetWindow { owner, scope, kind, window: then.of(kind) }));
+                all.extend(scopes.map(|scope| BudgetWindow { owner, scope, kind, window: then.get(kind) }));
             }
         }
         Ok(all)
     }
 
-    async fn of(&mut self, owner: Scope) -> Result<&Known, StoreError> {
+    async fn load(&mut self, owner: Scope) -> Result<&CachedLimits, StoreError> {
         let place = match self.known.entry(owner) {
             Entry::Occupied(known) => return Ok(known.into_mut()),
             Entry::Vacant(place) => place,

@@ -1,9 +1,9 @@
 //! Computes the cost of a request under a different price. This module performs no I/O.
 
 use crate::identity::StoredPrice;
-use crate::usage::{Billed, COST_MAX, UsagePlace};
+use crate::usage::{BillingDetails, COST_MAX, UsageCursor};
 use gateway_config::prices::Price;
-use ledger::model::Counted;
+use ledger::model::CountedQuotas;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ pub struct PriceHistory {
 impl PriceHistory {
     /// Creates a history from stored and configured prices.
     pub fn new(stored: &[StoredPrice], configured: BTreeMap<String, Price>) -> Self {
-        stored.iter().fold(Self { stored: BTreeMap::new(), configured }, Self::with)
+        stored.iter().fold(Self { stored: BTreeMap::new(), configured }, Self::with_price)
     }
 
-    pub(super) fn with(mut self, new: &StoredPrice) -> Self {
+    pub(super) fn with_price(mut self, new: &StoredPrice) -> Self {
         self.stored.entry(new.model.clone()).or_default().insert(new.valid_from, new.price.clone());
         self
     }
@@ -31,7 +31,7 @@ impl PriceHistory {
     }
 
     /// Returns the first of `names` that had a price at the time `at`, with that price.
-    pub fn of<'n>(&self, names: &[&'n str], at: u64) -> Option<(&'n str, &Price)> {
+    pub fn price_at<'n>(&self, names: &[&'n str], at: u64) -> Option<(&'n str, &Price)> {
         names.iter().find_map(|name| {
             let stored = self.stored.get(*name).and_then(|prices| prices.range(..=at).next_back());
             Some((*name, stored.map(|(_, price)| price).or_else(|| self.configured.get(*name))?))
@@ -47,7 +47,7 @@ impl PriceHistory {
 /// The fields of a usage record that are relevant to pricing.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
-    pub(super) place: UsagePlace,
+    pub(super) place: UsageCursor,
     /// The IDs of the request's key, user and team.
     pub(super) owners: [Option<[u8; 16]>; 3],
     pub(super) pool: String,
@@ -56,11 +56,11 @@ pub(super) struct Call {
     pub(super) tag: Option<String>,
     /// The input and output token counts.
     pub(super) tokens: [u64; 2],
-    pub(super) billed: Option<Billed>,
+    pub(super) billed: Option<BillingDetails>,
     pub(super) is_unpriced: bool,
     /// The cost, including all corrections so far.
     pub(super) cost_nano_usd: i64,
-    pub(super) counted: Counted,
+    pub(super) counted: CountedQuotas,
 }
 
 /// The new cost of a request.
@@ -75,7 +75,7 @@ pub(super) struct Cost {
 
 /// A request and its new cost.
 #[derive(Debug)]
-pub(super) struct Repriced<'a> {
+pub(super) struct RepricedCall<'a> {
     pub(super) call: &'a Call,
     pub(super) cost: Cost,
     /// If the request's month is closed, that month and the month in which the difference is recorded.

@@ -3,22 +3,22 @@
 
 use super::Changes;
 use super::budgets::{BudgetWindow, KINDS};
-use super::plan::{Call, MonthChange, Repriced};
-use crate::db::sql::{Query, Row, Value, sql, sql_of, unreadable};
-use crate::db::{Change, Database};
+use super::plan::{Call, MonthChange, RepricedCall};
+use crate::db::sql::{Query, Row, Value, decode_error, dynamic_sql, sql};
+use crate::db::{Database, DbTransaction};
 use crate::format;
 use crate::identity::{KeyHash, StoredPrice, parse_quota, quota_name};
-use crate::usage::{Billed, CORRECTION, CORRECTION_OF, Closed, UsagePlace, lock_books};
+use crate::usage::{BillingDetails, CORRECTION_LABEL, CORRECTION_PREFIX, ClosedMonth, UsageCursor, lock_totals};
 use base::clock::wall_us;
 use gateway_config::prices::Price;
-use ledger::model::{Counted, Scope, Windows};
+use ledger::model::{CountedQuotas, Scope, Windows};
 use std::collections::BTreeMap;
 
 /// The number of requests per transaction, and of budget changes per log entry.
-const PAGE: u64 = 256;
+const PAGE_SIZE: u64 = 256;
 /// The delays after its creation at which a correction rescans the last day. The rescans find requests that were still
 /// running and records from nodes that were unavailable.
-const AGAIN_US: [u64; 3] = [10_000_000, 1_800_000_000, DAY_US];
+const RESCAN_DELAYS_US: [u64; 3] = [10_000_000, 1_800_000_000, DAY_US];
 const DAY_US: u64 = 86_400_000_000;
 
 /// A backdated price and the progress of applying it.
@@ -35,13 +35,13 @@ pub struct Correction {
     /// The number of completed passes through the requests.
     pub passes: u64,
     /// The position of the last request that was processed.
-    pub place: UsagePlace,
+    pub place: UsageCursor,
     pub(super) prices_before: BTreeMap<u64, Price>,
 }
 
 impl Correction {
-    pub(super) fn of(new: &StoredPrice, id: u64) -> Self {
-        let place = UsagePlace { started_at: new.valid_from, request_id: String::new() };
+    pub(super) fn new(new: &StoredPrice, id: u64) -> Self {
+        let place = UsageCursor { started_at: new.valid_from, request_id: String::new() };
         Self {
             id,
             actor: String::new(),
@@ -63,21 +63,21 @@ impl Correction {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn due(database: &Database, at: u64) -> Result<Option<Self>, sqlx::Error> {
+    pub async fn next_due(database: &Database, at: u64) -> Result<Option<Self>, sqlx::Error> {
         let query = sql("SELECT * FROM price_corrections WHERE due_at <= $1 ORDER BY id LIMIT 1").bind(at);
-        database.first(query).await?.as_ref().map(Self::read).transpose()
+        database.fetch_optional(query).await?.as_ref().map(Self::read).transpose()
     }
 
     fn read(row: &Row) -> Result<Self, sqlx::Error> {
         Ok(Self {
-            id: row.whole("id")?,
+            id: row.unsigned("id")?,
             actor: row.text("actor")?,
             model: row.text("model")?,
-            valid_from: row.whole("valid_from")?,
-            passes: row.whole("passes")?,
-            place: UsagePlace { started_at: row.whole("place_at")?, request_id: row.text("place_id")? },
+            valid_from: row.unsigned("valid_from")?,
+            passes: row.unsigned("passes")?,
+            place: UsageCursor { started_at: row.unsigned("place_at")?, request_id: row.text("place_id")? },
             prices_before: serde_json::from_str(&row.text("prices_before")?)
-                .map_err(|_| unreadable("prices_before", "is not a valid list of prices"))?,
+                .map_err(|_| decode_error("prices_before", "is not a valid list of prices"))?,
         })
     }
 }
@@ -87,18 +87,18 @@ impl Correction {
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn list(database: &Database) -> Result<Vec<(Correction, Changes)>, sqlx::Error> {
-    let rows = database.all(sql("SELECT * FROM price_corrections ORDER BY id DESC LIMIT 500")).await?;
+    let rows = database.fetch_all(sql("SELECT * FROM price_corrections ORDER BY id DESC LIMIT 500")).await?;
     let mut all = rows
         .iter()
         .map(|row| Ok((Correction::read(row)?, Changes::default())))
         .collect::<Result<Vec<_>, sqlx::Error>>()?;
     let oldest = all.last().map_or(0, |(correction, _)| correction.id);
-    for row in database.all(sql("SELECT * FROM corrected_months WHERE correction >= $1").bind(oldest)).await? {
-        let id = row.whole("correction")?;
+    for row in database.fetch_all(sql("SELECT * FROM corrected_months WHERE correction >= $1").bind(oldest)).await? {
+        let id = row.unsigned("correction")?;
         let Some((_, changes)) = all.iter_mut().find(|(correction, _)| correction.id == id) else { continue };
         let month = MonthChange {
-            calls: row.whole("calls")?,
-            estimated: row.whole("estimated")?,
+            calls: row.unsigned("calls")?,
+            estimated: row.unsigned("estimated")?,
             before_nano_usd: row.signed("before_nano_usd")?,
             after_nano_usd: row.signed("after_nano_usd")?,
         };
@@ -109,7 +109,12 @@ pub async fn list(database: &Database) -> Result<Vec<(Correction, Changes)>, sql
 
 /// Returns every model name that has been requested.
 pub(super) async fn models(database: &Database) -> Result<Vec<String>, sqlx::Error> {
-    database.all(sql("SELECT DISTINCT model FROM usage_groups")).await?.iter().map(|row| row.text("model")).collect()
+    database
+        .fetch_all(sql("SELECT DISTINCT model FROM usage_groups"))
+        .await?
+        .iter()
+        .map(|row| row.text("model"))
+        .collect()
 }
 
 /// Returns the next page of requests that a correction may affect, excluding requests that this or a later correction
@@ -121,11 +126,11 @@ pub(super) async fn page(
     until: u64,
 ) -> Result<Vec<Call>, sqlx::Error> {
     let others: String = (0..models.len()).map(|place| format!(", ${}", place + 7)).collect();
-    let query = sql_of(format!(
+    let query = dynamic_sql(format!(
         "SELECT request_id, started_at, key_id, user_id, team_id, pool, model, provider, tag, prompt_tokens, completion_tokens, billed, \
          incomplete, coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) AS cost, day, month, quarter, counted FROM usage_entries \
          WHERE (started_at, request_id) > ($1, $2) AND started_at < $3 AND coalesce(corrected_by, 0) < $4 \
-         AND (pool IN ($5, $6) OR model IN ($5, $6{others})) AND provider NOT LIKE 'marketplace/%' ORDER BY started_at, request_id LIMIT {PAGE}"
+         AND (pool IN ($5, $6) OR model IN ($5, $6{others})) AND provider NOT LIKE 'marketplace/%' ORDER BY started_at, request_id LIMIT {PAGE_SIZE}"
     ));
     let query = query
         .bind(of.place.started_at)
@@ -134,26 +139,28 @@ pub(super) async fn page(
         .bind(of.id)
         .bind_all(of.names().map(Value::from));
     let read = |row: &Row| {
-        let windows = Windows { day: row.whole("day")?, month: row.whole("month")?, quarter: row.whole("quarter")? };
+        let windows =
+            Windows { day: row.unsigned("day")?, month: row.unsigned("month")?, quarter: row.unsigned("quarter")? };
         Ok(Call {
-            place: UsagePlace { started_at: row.whole("started_at")?, request_id: row.text("request_id")? },
+            place: UsageCursor { started_at: row.unsigned("started_at")?, request_id: row.text("request_id")? },
             owners: [row.optional_bytes("key_id")?, row.optional_bytes("user_id")?, row.optional_bytes("team_id")?],
             pool: row.text("pool")?,
             model: row.text("model")?,
             provider: row.text("provider")?,
             tag: row.optional_text("tag")?,
-            tokens: [row.whole("prompt_tokens")?, row.whole("completion_tokens")?],
-            billed: row.optional_text("billed")?.as_deref().and_then(Billed::parse),
+            tokens: [row.unsigned("prompt_tokens")?, row.unsigned("completion_tokens")?],
+            billed: row.optional_text("billed")?.as_deref().and_then(BillingDetails::parse),
             is_unpriced: row.optional_text("incomplete")?.as_deref() == Some("unpriced"),
             cost_nano_usd: row.signed("cost")?,
-            counted: Counted { windows, quotas: row.whole("counted")? },
+            counted: CountedQuotas { windows, quotas: row.unsigned("counted")? },
         })
     };
-    database.all(query.bind_all(models.iter().map(|model| Value::from(*model)))).await?.iter().map(read).collect()
+    database.fetch_all(query.bind_all(models.iter().map(|model| Value::from(*model)))).await?.iter().map(read).collect()
 }
 
 pub(super) async fn end_pass(database: &Database, of: &Correction) -> Result<(), sqlx::Error> {
-    let due_at = usize::try_from(of.passes).ok().and_then(|passes| AGAIN_US.get(passes)).map(|after| of.id + after);
+    let due_at =
+        usize::try_from(of.passes).ok().and_then(|passes| RESCAN_DELAYS_US.get(passes)).map(|after| of.id + after);
     let update = sql(
         "UPDATE price_corrections SET passes = $2 + 1, due_at = $3, place_at = $4, place_id = '' WHERE id = $1 AND passes = $2",
     );
@@ -170,29 +177,29 @@ pub(super) async fn end_pass(database: &Database, of: &Correction) -> Result<(),
 pub(super) async fn write(
     database: &Database,
     of: &Correction,
-    next: &UsagePlace,
-    closed: &Closed,
-    repriced: &[Repriced<'_>],
+    next: &UsageCursor,
+    closed: &ClosedMonth,
+    repriced: &[RepricedCall<'_>],
     changes: &Changes,
 ) -> Result<bool, sqlx::Error> {
     let mut change = database.begin().await?;
-    if lock_books(&mut change).await? != *closed || !mark(&mut change, of, repriced).await? {
+    if lock_totals(&mut change).await? != *closed || !mark_corrected(&mut change, of, repriced).await? {
         return Ok(false);
     }
     // For each record ID: the cost to add, and the amounts to subtract from the request count and the incomplete count.
     let mut added: BTreeMap<String, [i64; 3]> = BTreeMap::new();
-    for Repriced { call, cost, carried } in repriced {
+    for RepricedCall { call, cost, carried } in repriced {
         let delta = cost.nano_usd - call.cost_nano_usd;
         let Some(months) = carried else {
             added.insert(call.place.request_id.clone(), [delta, 0, cost.is_mended.into()]);
             continue;
         };
-        let (id, insert) = line(of, call, months);
+        let (id, insert) = adjustment_record(of, call, months);
         // The database counts every new record as a request, so the count must be undone for a correction record.
         let is_new = !added.contains_key(&id) && change.run(insert).await? > 0;
         added.entry(id).or_insert([0, is_new.into(), 0])[0] += delta;
     }
-    add(&mut change, &added).await?;
+    apply_deltas(&mut change, &added).await?;
     for ((month, booked_in), sum) in &changes.months {
         let note = sql(
             "INSERT INTO corrected_months AS m VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (correction, month, booked_in) \
@@ -203,7 +210,7 @@ pub(super) async fn write(
         change.run(note.bind(sum.before_nano_usd).bind(sum.after_nano_usd)).await?;
     }
     for (window, delta) in &changes.budgets {
-        change.run(for_ledger(window, *delta)).await?;
+        change.run(budget_change_query(window, *delta)).await?;
     }
     let go_on = sql("UPDATE price_corrections SET place_at = $3, place_id = $4 WHERE id = $1 AND passes = $2");
     change.run(go_on.bind(of.id).bind(of.passes).bind(next.started_at).bind(next.request_id.as_str())).await?;
@@ -211,7 +218,7 @@ pub(super) async fn write(
 }
 
 /// Builds `WITH d (..) AS (VALUES ..)` for `rows` rows, with parameters starting at `$2`.
-fn given(columns: &str, rows: usize) -> String {
+fn values_cte(columns: &str, rows: usize) -> String {
     let width = columns.split(", ").count();
     let row =
         |row: usize| (0..width).map(|column| format!("${}", 2 + row * width + column)).collect::<Vec<_>>().join(", ");
@@ -219,17 +226,21 @@ fn given(columns: &str, rows: usize) -> String {
 }
 
 /// Marks requests as corrected. Returns whether each request still had the cost that was read earlier.
-async fn mark(change: &mut Change, of: &Correction, repriced: &[Repriced<'_>]) -> Result<bool, sqlx::Error> {
+async fn mark_corrected(
+    change: &mut DbTransaction,
+    of: &Correction,
+    repriced: &[RepricedCall<'_>],
+) -> Result<bool, sqlx::Error> {
     if repriced.is_empty() {
         return Ok(true);
     }
     // With `= d.was`, SQLite would index that column and check every row of the table against the index.
-    let update = sql_of(format!(
+    let update = dynamic_sql(format!(
         "{} UPDATE usage_entries SET corrected_by = $1, carried_nano_usd = nullif(coalesce(carried_nano_usd, 0) + d.carried, 0) FROM d \
          WHERE request_id = d.id AND coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) - d.was = 0 AND coalesce(corrected_by, 0) < $1",
-        given("id, was, carried", repriced.len())
+        values_cte("id, was, carried", repriced.len())
     ));
-    let values = repriced.iter().flat_map(|Repriced { call, cost, carried }| {
+    let values = repriced.iter().flat_map(|RepricedCall { call, cost, carried }| {
         let carried = if carried.is_some() { cost.nano_usd - call.cost_nano_usd } else { 0 };
         [call.place.request_id.as_str().into(), call.cost_nano_usd.into(), carried.into()]
     });
@@ -238,29 +249,29 @@ async fn mark(change: &mut Change, of: &Correction, repriced: &[Repriced<'_>]) -
 
 /// Returns the ID and insert statement of the record in the open month that carries the correction for all similar
 /// requests. The record starts with no cost.
-fn line(of: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
+fn adjustment_record(of: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
     let alike = serde_json::json!([of.id, call.owners, call.model, call.provider, call.tag, months]);
-    let id = format!("{CORRECTION}{}", hex::encode(&KeyHash::of(&alike.to_string()).0[..16]));
+    let id = format!("{CORRECTION_PREFIX}{}", hex::encode(&KeyHash::from_secret(&alike.to_string()).0[..16]));
     let insert = sql(
         "INSERT INTO usage_entries (request_id, key_id, user_id, team_id, model, provider, tag, started_at, status, pool, \
                       incarnation, priority, reserved_tokens, prompt_tokens, completion_tokens, charged_tokens, cost_nano_usd, http_status, \
                       streamed, latency_us, queue_wait_us) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 'ok', '', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) \
                       ON CONFLICT (request_id) DO NOTHING",
     );
-    let model = format!("{}{CORRECTION_OF}{})", call.model, months.0);
+    let model = format!("{}{CORRECTION_LABEL}{})", call.model, months.0);
     let insert = insert.bind(id.as_str()).bind_all(call.owners.map(Value::from)).bind(model.as_str());
     (id, insert.bind(call.provider.as_str()).bind(call.tag.as_deref()).bind(wall_us()))
 }
 
 /// Applies the deltas to the usage records and to every total that includes them.
-async fn add(change: &mut Change, added: &BTreeMap<String, [i64; 3]>) -> Result<(), sqlx::Error> {
+async fn apply_deltas(change: &mut DbTransaction, added: &BTreeMap<String, [i64; 3]>) -> Result<(), sqlx::Error> {
     const GROUP: &str = "(SELECT g.id FROM usage_groups AS g WHERE g.key_id = e.key_id AND g.model = e.model AND g.provider = e.provider \
                          AND g.tag = coalesce(e.tag, '') AND g.user_id = coalesce(e.user_id, $1) AND g.team_id = coalesce(e.team_id, $1))";
     const QUARTER: &str = "e.started_at / 900000000";
     if added.is_empty() {
         return Ok(());
     }
-    let given = given("id, delta, uncalled, mended", added.len());
+    let given = values_cte("id, delta, uncalled, mended", added.len());
     let of_sums = [
         ("usage_quarters", [QUARTER, GROUP, "e.day"], "s.quarter = x.a AND s.group_id = x.b AND s.day = x.c"),
         ("usage_days", ["e.started_at / 86400000000", GROUP, "length($1)"], "s.utc_day = x.a AND s.group_id = x.b"),
@@ -286,12 +297,12 @@ async fn add(change: &mut Change, added: &BTreeMap<String, [i64; 3]>) -> Result<
             .iter()
             .flat_map(|(id, numbers)| [Value::from(id.as_str())].into_iter().chain(numbers.map(Value::from)));
         // The totals tables represent a missing ID as an empty ID.
-        change.run(sql_of(text).bind([0u8; 0]).bind_all(values)).await?;
+        change.run(dynamic_sql(text).bind([0u8; 0]).bind_all(values)).await?;
     }
     Ok(())
 }
 
-fn for_ledger(of: &BudgetWindow, delta: i64) -> Query {
+fn budget_change_query(of: &BudgetWindow, delta: i64) -> Query {
     let insert = sql("INSERT INTO budget_corrections AS b VALUES ($1, $2, $3, $4, $5, $6) \
                       ON CONFLICT (scope_id, quota, window_number) DO UPDATE SET delta = b.delta + $6");
     insert
@@ -309,7 +320,7 @@ fn for_ledger(of: &BudgetWindow, delta: i64) -> Query {
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindow, i64)>, sqlx::Error> {
-    if database.first(sql("SELECT delta FROM budget_corrections LIMIT 1")).await?.is_none() {
+    if database.fetch_optional(sql("SELECT delta FROM budget_corrections LIMIT 1")).await?.is_none() {
         return Ok(Vec::new());
     }
     let take = sql(
@@ -320,16 +331,17 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
         let of = KINDS
             .into_iter()
             .find(|kind| format::kind(*kind) == name)
-            .ok_or_else(|| unreadable("scope_kind", "has an unknown value"))?;
+            .ok_or_else(|| decode_error("scope_kind", "has an unknown value"))?;
         let window = BudgetWindow {
             owner: Scope { kind: of, id: row.bytes("owner_id")? },
             scope: Scope { kind: of, id: row.bytes("scope_id")? },
-            kind: parse_quota("quota", &row.text("quota")?).map_err(|_| unreadable("quota", "has an unknown value"))?,
-            window: row.whole("window_number")?,
+            kind: parse_quota("quota", &row.text("quota")?)
+                .map_err(|_| decode_error("quota", "has an unknown value"))?,
+            window: row.unsigned("window_number")?,
         };
         Ok((window, row.signed("delta")?))
     };
-    database.all(take.bind(PAGE)).await?.iter().map(read).collect()
+    database.fetch_all(take.bind(PAGE_SIZE)).await?.iter().map(read).collect()
 }
 
 /// Requeues budget changes that the ledger definitely did not receive.
@@ -339,7 +351,7 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
 pub async fn return_budget_changes(database: &Database, all: &[(BudgetWindow, i64)]) -> Result<(), sqlx::Error> {
     let mut change = database.begin().await?;
     for (window, delta) in all {
-        change.run(for_ledger(window, *delta)).await?;
+        change.run(budget_change_query(window, *delta)).await?;
     }
     change.commit().await
 }

@@ -5,8 +5,8 @@ use crate::db::Database;
 use crate::identity::Actor;
 use crate::usage::tests::{intent, settled, write_rows};
 use crate::usage::{
-    Billed, Bound, By, Incomplete, Intent, Only, Period, Settled, UsageQuery, UsageRow, close_month, usage_page,
-    usage_report, usage_sums,
+    BillingDetails, Bound, GroupBy, IncompleteReason, Intent, Period, ReportFilter, SettledAttempt, UsageQuery,
+    UsageRow, close_month, usage_page, usage_report, usage_sums,
 };
 use gateway_config::prices::Price;
 
@@ -22,7 +22,7 @@ fn price(each: u64) -> Price {
 ///
 /// The requests cycle through five cases: plain, 50 cached tokens through an alias, 50 cached tokens from a release
 /// that recorded no billing details, another model without a price, and a marketplace sale.
-fn call(number: u64, at: u64) -> (Intent, Settled) {
+fn call(number: u64, at: u64) -> (Intent, SettledAttempt) {
     let (model, billed, cost) = [
         ("m", Some(""), 1_000),
         ("alias", Some("cached=50"), 550),
@@ -34,9 +34,19 @@ fn call(number: u64, at: u64) -> (Intent, Settled) {
         Intent { model: model.into(), pool: "*".into(), started_wall_us: at, counted: Default::default(), ..intent(0) };
     of.call.request.0[..8].copy_from_slice(&number.to_be_bytes());
     (of.team, of.session) = (number.is_multiple_of(2).then_some([1; 16]), number.is_multiple_of(7).then_some([2; 16]));
-    let billed = billed.and_then(Billed::parse);
-    let incomplete = (cost == 0).then_some(Incomplete::Unpriced);
-    (of, Settled { prompt_tokens: 90, completion_tokens: 10, cost_nano_usd: cost, billed, incomplete, ..settled(100) })
+    let billed = billed.and_then(BillingDetails::parse);
+    let incomplete = (cost == 0).then_some(IncompleteReason::Unpriced);
+    (
+        of,
+        SettledAttempt {
+            prompt_tokens: 90,
+            completion_tokens: 10,
+            cost_nano_usd: cost,
+            billed,
+            incomplete,
+            ..settled(100)
+        },
+    )
 }
 
 async fn rows(database: &Database, period: Period) -> Vec<UsageRow> {
@@ -50,12 +60,12 @@ async fn total(database: &Database, period: Period, calendar: &Calendar) -> i64 
     let cost = rows.iter().filter_map(|row| row.cost_nano_usd).sum();
     let expected = (cost, count(|row| row.status != "correction"), count(|row| row.incomplete.is_some()));
     let mut reports = Vec::new();
-    for by in By::ALL {
+    for by in GroupBy::ALL {
         reports.push(usage_sums(database, by, period, calendar).await.unwrap());
     }
-    for by in [[By::Month, By::Team], [By::Day, By::Model], [By::Key, By::Tag]] {
+    for by in [[GroupBy::Month, GroupBy::Team], [GroupBy::Day, GroupBy::Model], [GroupBy::Key, GroupBy::Tag]] {
         reports.push(
-            usage_report(database, &by, &Only::default(), period, calendar)
+            usage_report(database, &by, &ReportFilter::default(), period, calendar)
                 .await
                 .unwrap()
                 .into_iter()
@@ -74,7 +84,7 @@ async fn total(database: &Database, period: Period, calendar: &Calendar) -> i64 
 
 /// Sets a price for all time, runs all passes, and asserts that the changes match the preview.
 async fn correct(identity: &Identity, calendar: &Calendar, model: &str, each: u64) {
-    let other_names = |model: &str| Names::unknown(&model.replace("alias", "m"));
+    let other_names = |model: &str| PriceNames::unknown(&model.replace("alias", "m"));
     let corrector = async || {
         let prices = PriceHistory::new(&identity.prices().await.unwrap(), [("m".to_owned(), price(10))].into());
         Corrector { identity, calendar, prices, other_names: &other_names }
@@ -82,7 +92,7 @@ async fn correct(identity: &Identity, calendar: &Calendar, model: &str, each: u6
     let new = StoredPrice { model: model.to_owned(), price: price(each), valid_from: 1, is_imported: false };
     let preview = corrector().await.preview(&new).await.unwrap();
     identity.replace_price(&new, None, true, &Actor::root()).await.unwrap();
-    while let Some(due) = Correction::due(identity.database(), u64::MAX).await.unwrap() {
+    while let Some(due) = Correction::next_due(identity.database(), u64::MAX).await.unwrap() {
         // Run the correction twice concurrently, as two leaders would.
         let one = corrector().await;
         let other = corrector().await;
@@ -95,7 +105,7 @@ async fn correct(identity: &Identity, calendar: &Calendar, model: &str, each: u6
 async fn a_backdated_price_corrects_records_and_totals_except_in_closed_months() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
-    let calendar = Calendar::of("Europe/Berlin").unwrap();
+    let calendar = Calendar::for_zone("Europe/Berlin").unwrap();
     for url in [format!("sqlite:{}/books.db", dir.path().display()), server.create("books").unwrap()] {
         let identity = Identity::open(&url).await.unwrap();
         let database = identity.database();
@@ -106,7 +116,7 @@ async fn a_backdated_price_corrects_records_and_totals_except_in_closed_months()
         correct(&identity, &calendar, "m", 40).await;
         assert_eq!(of_five().await, 8_407);
 
-        let month = Month::at(now, &calendar).unwrap().plus(-2, &calendar).unwrap();
+        let month = Month::from_wall_us(now, &calendar).unwrap().add_months(-2, &calendar).unwrap();
         close_month(database, month).await.unwrap();
         let as_closed = (rows(database, month.period).await, total(database, month.period, &calendar).await);
         for (model, each, expected) in [("m", 20, 4_207), ("m", 20, 4_207), ("m", 30, 6_307), ("other", 10, 7_307)] {
@@ -148,8 +158,8 @@ async fn no_page_of_a_correction_reads_all_rows() {
         // Make the correction affect every request, because the query plan depends on the page size.
         let calls: Vec<_> = (0..300).map(|number| call(number * 5, now - number * STEP_US)).collect();
         write_rows(identity.database(), &calls).await;
-        correct(&identity, &Calendar::of("UTC").unwrap(), "m", 40).await;
-        crate::db::query_plans::none_scans(identity.database()).await;
+        correct(&identity, &Calendar::for_zone("UTC").unwrap(), "m", 40).await;
+        crate::db::query_plans::assert_no_scans(identity.database()).await;
     }
 }
 

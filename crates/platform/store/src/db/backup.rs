@@ -6,9 +6,9 @@
 //! are encoded as hexadecimal.
 
 use super::database::{Database, Lane};
-use super::sql::{Row, Value, sql, sql_of};
-use super::tables::{self, Column, Kind, VALUES_MAX, insert};
-use super::transaction::Change;
+use super::sql::{Row, Value, dynamic_sql, sql};
+use super::tables::{self, Column, ColumnType, VALUES_MAX, insert};
+use super::transaction::DbTransaction;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -29,18 +29,18 @@ const TABLES: [(&str, &str); 13] = [
     ("answer_caches", "scope_id"),
     ("outbox", "id"),
 ];
-const GIVEN_BY_DATABASE: (&str, &str) = ("outbox", "id");
+const GENERATED_COLUMN: (&str, &str) = ("outbox", "id");
 
 /// The header line that precedes the rows of a table.
 #[derive(Debug, Serialize, Deserialize)]
-struct Head {
+struct TableHeader {
     table: String,
     columns: Vec<String>,
 }
 
 /// An error that prevents rows from being restored into a database.
 #[derive(Debug, thiserror::Error)]
-pub enum NotFilled {
+pub enum RestoreError {
     /// The database already contains rows.
     #[error("the database already contains {0}")]
     HasRows(&'static str),
@@ -67,8 +67,8 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn kept_rows(&self) -> Result<Vec<u8>, sqlx::Error> {
-        let mut change = self.on(Lane::Reports).begin().await?;
+    pub async fn dump_rows(&self) -> Result<Vec<u8>, sqlx::Error> {
+        let mut change = self.with_lane(Lane::Reports).begin().await?;
         if self.is_server() {
             change.run(sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")).await?;
         }
@@ -76,14 +76,14 @@ impl Database {
         for (table, order) in TABLES {
             let columns = columns(&mut change, table).await?;
             let names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
-            let query = sql_of(format!("SELECT {} FROM {table} ORDER BY {order}", tables::selection(&columns)));
-            write_line(&mut text, &Head { table: table.to_owned(), columns: names });
+            let query = dynamic_sql(format!("SELECT {} FROM {table} ORDER BY {order}", tables::select_list(&columns)));
+            write_line(&mut text, &TableHeader { table: table.to_owned(), columns: names });
             let mut unreadable = None;
             let each = |row: Row| match columns.iter().map(|column| cell(&row, column)).collect::<Result<Vec<_>, _>>() {
                 Ok(cells) => write_line(&mut text, &cells),
                 Err(error) => unreadable = Some(error),
             };
-            change.each(query, each).await?;
+            change.for_each_row(query, each).await?;
             if let Some(error) = unreadable {
                 return Err(error);
             }
@@ -95,24 +95,24 @@ impl Database {
     /// Atomically restores backed-up rows into an empty database, and returns the row count of each table.
     ///
     /// # Errors
-    /// See [`NotFilled`].
-    pub async fn fill(&self, text: &[u8]) -> Result<BTreeMap<String, u64>, NotFilled> {
+    /// See [`RestoreError`].
+    pub async fn restore_rows(&self, text: &[u8]) -> Result<BTreeMap<String, u64>, RestoreError> {
         let mut change = self.begin().await?;
         for (table, _) in TABLES {
-            if !change.all(sql_of(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_empty() {
-                return Err(NotFilled::HasRows(table));
+            if !change.fetch_all(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_empty() {
+                return Err(RestoreError::HasRows(table));
             }
         }
         let mut counts = BTreeMap::new();
         let mut batch: Option<Batch> = None;
         for (at, line) in text.split(|byte| *byte == b'\n').enumerate().filter(|(_, line)| !line.is_empty()) {
-            let broken = || NotFilled::Broken(at + 1);
+            let broken = || RestoreError::Broken(at + 1);
             if line.starts_with(b"{") {
                 if let Some(mut batch) = batch.take() {
                     batch.write(&mut change).await?;
                 }
                 let head = serde_json::from_slice(line).map_err(|_| broken())?;
-                let next = Batch::of(&mut change, head).await?;
+                let next = Batch::for_table(&mut change, head).await?;
                 counts.insert(next.table.to_owned(), 0);
                 batch = Some(next);
                 continue;
@@ -141,9 +141,9 @@ struct Batch {
 }
 
 impl Batch {
-    async fn of(change: &mut Change, head: Head) -> Result<Self, NotFilled> {
-        let Head { table, columns: named } = head;
-        let newer = |column: &str| NotFilled::Newer { table: table.clone(), column: column.to_owned() };
+    async fn for_table(change: &mut DbTransaction, head: TableHeader) -> Result<Self, RestoreError> {
+        let TableHeader { table, columns: named } = head;
+        let newer = |column: &str| RestoreError::Newer { table: table.clone(), column: column.to_owned() };
         let known = TABLES.into_iter().find(|(known, _)| *known == table).ok_or_else(|| newer("*"))?;
         // Column names are interpolated into the statement, so they come from this database and never from the backup.
         let mut present = columns(change, known.0).await?;
@@ -163,9 +163,9 @@ impl Batch {
         for (cell, column) in cells.into_iter().zip(&self.columns) {
             let is_null = cell.is_null();
             let value = match column.kind {
-                Kind::Whole => Value::Whole(cell.as_i64()),
-                Kind::Text => Value::Text(cell.as_str().map(str::to_owned)),
-                Kind::Bytes => Value::Bytes(cell.as_str().and_then(|text| hex::decode(text).ok())),
+                ColumnType::Whole => Value::Whole(cell.as_i64()),
+                ColumnType::Text => Value::Text(cell.as_str().map(str::to_owned)),
+                ColumnType::Bytes => Value::Bytes(cell.as_str().and_then(|text| hex::decode(text).ok())),
             };
             let is_nothing = matches!(value, Value::Whole(None) | Value::Text(None) | Value::Bytes(None));
             if is_nothing != is_null {
@@ -176,7 +176,7 @@ impl Batch {
         Some(())
     }
 
-    async fn write(&mut self, change: &mut Change) -> Result<(), sqlx::Error> {
+    async fn write(&mut self, change: &mut DbTransaction) -> Result<(), sqlx::Error> {
         let values = std::mem::take(&mut self.values);
         if values.is_empty() {
             return Ok(());
@@ -186,16 +186,16 @@ impl Batch {
 }
 
 /// Returns the columns of a table, except for the column that the database generates.
-async fn columns(change: &mut Change, table: &'static str) -> Result<Vec<Column>, sqlx::Error> {
+async fn columns(change: &mut DbTransaction, table: &'static str) -> Result<Vec<Column>, sqlx::Error> {
     let columns = tables::columns(change, table).await?;
-    Ok(columns.into_iter().filter(|column| (table, column.name.as_str()) != GIVEN_BY_DATABASE).collect())
+    Ok(columns.into_iter().filter(|column| (table, column.name.as_str()) != GENERATED_COLUMN).collect())
 }
 
 fn cell(row: &Row, column: &Column) -> Result<serde_json::Value, sqlx::Error> {
     Ok(match column.kind {
-        Kind::Whole => row.optional_signed(&column.name)?.into(),
-        Kind::Text => row.optional_text(&column.name)?.into(),
-        Kind::Bytes => row.optional_blob(&column.name)?.map(hex::encode).into(),
+        ColumnType::Whole => row.optional_signed(&column.name)?.into(),
+        ColumnType::Text => row.optional_text(&column.name)?.into(),
+        ColumnType::Bytes => row.optional_blob(&column.name)?.map(hex::encode).into(),
     })
 }
 
@@ -224,21 +224,21 @@ mod tests {
         // The ID of this table is a short integer in PostgreSQL.
         let agreement = sql("INSERT INTO marketplace_agreement (id, version, document) VALUES (1, 2, '{}')");
         identity.database().run(agreement).await.unwrap();
-        let mut rows = identity.database().kept_rows().await.unwrap();
+        let mut rows = identity.database().dump_rows().await.unwrap();
         for url in [server.create("second").unwrap(), file("third.db")] {
             let next = Database::open(&url).await.unwrap();
             next.prepare().await.unwrap();
-            let counts = next.fill(&rows).await.unwrap();
+            let counts = next.restore_rows(&rows).await.unwrap();
             assert_eq!((counts["api_keys"], counts["token_metadata"], counts["teams"]), (4, 4, 0));
-            let again = next.kept_rows().await.unwrap();
+            let again = next.dump_rows().await.unwrap();
             assert_eq!(again.len(), rows.len());
-            let names = next.all(sql("SELECT name FROM api_keys ORDER BY created_at, name")).await.unwrap();
+            let names = next.fetch_all(sql("SELECT name FROM api_keys ORDER BY created_at, name")).await.unwrap();
             let names: Vec<_> = names.iter().map(|row| row.text("name").unwrap()).collect();
             assert!(NAMES.iter().all(|name| names.contains(&(*name).to_owned())), "{names:?}");
-            assert!(matches!(next.fill(&rows).await, Err(NotFilled::HasRows("api_keys"))));
+            assert!(matches!(next.restore_rows(&rows).await, Err(RestoreError::HasRows("api_keys"))));
             rows = again;
         }
-        assert_eq!(rows, identity.database().kept_rows().await.unwrap());
+        assert_eq!(rows, identity.database().dump_rows().await.unwrap());
     }
 
     #[tokio::test]
@@ -261,9 +261,9 @@ mod tests {
                 "does not support the column `*` of sqlite_master",
             ),
         ] {
-            let error = database.fill(text.as_bytes()).await.unwrap_err().to_string();
+            let error = database.restore_rows(text.as_bytes()).await.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
-        assert_eq!(database.fill(format!("{head}\n{good}").as_bytes()).await.unwrap()["teams"], 1);
+        assert_eq!(database.restore_rows(format!("{head}\n{good}").as_bytes()).await.unwrap()["teams"], 1);
     }
 }

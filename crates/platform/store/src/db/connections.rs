@@ -3,7 +3,7 @@
 //! With TLS and SCRAM, opening a connection takes about seven round trips. It always runs in a separate task, so a caller that
 //! stops waiting never discards a connection that is still opening.
 
-use super::hosts::Chosen;
+use super::hosts::ServerEpoch;
 use base::clock::boot_us;
 use parking_lot::Mutex;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
@@ -21,7 +21,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 const RECENTLY_CHECKED: Duration = Duration::from_millis(500);
 
 /// Creates a pool that connects on demand.
-pub(super) fn pool(options: &PgConnectOptions, size: u32, chosen: &Chosen) -> PgPool {
+pub(super) fn pool(options: &PgConnectOptions, size: u32, chosen: &ServerEpoch) -> PgPool {
     let chosen = chosen.clone();
     PgPoolOptions::new()
         .max_connections(size)
@@ -42,7 +42,7 @@ async fn is_alive(connection: &mut PgConnection) -> bool {
 }
 
 /// Runs an operation that may open a connection to its end, even if the caller is canceled.
-pub(super) async fn detached<T: Send + 'static>(
+pub(super) async fn run_detached<T: Send + 'static>(
     operation: impl Future<Output = Result<T, sqlx::Error>> + Send + 'static,
 ) -> Result<T, sqlx::Error> {
     tokio::spawn(operation).await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
@@ -51,14 +51,14 @@ pub(super) async fn detached<T: Send + 'static>(
 /// The connection for probes. It stays open, so a probe takes exactly one round trip and never waits behind a query.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProbeConnection {
-    idle: Arc<Mutex<Option<Opened>>>,
+    idle: Arc<Mutex<Option<OpenConnection>>>,
     /// Held while a connection is opening, so that concurrent callers share one attempt.
     opening: Arc<tokio::sync::Mutex<()>>,
-    pub(super) chosen: Chosen,
+    pub(super) chosen: ServerEpoch,
 }
 
 #[derive(Debug)]
-struct Opened {
+struct OpenConnection {
     connection: PgConnection,
     started_us: u64,
 }
@@ -75,10 +75,10 @@ impl ProbeConnection {
         let started_us = boot_us();
         let options = pool.connect_options();
         let this = self.clone();
-        detached(async move {
+        run_detached(async move {
             let connected = timeout(ACQUIRE_TIMEOUT, PgConnection::connect_with(&options)).await;
             let connection = connected.map_err(io::Error::from)??;
-            *this.idle.lock() = Some(Opened { connection, started_us });
+            *this.idle.lock() = Some(OpenConnection { connection, started_us });
             drop(opening);
             Ok(())
         })
@@ -87,7 +87,7 @@ impl ProbeConnection {
 
     /// Runs one query. If it fails or is canceled, the connection is closed.
     pub(super) async fn ping(&self) -> Result<(), sqlx::Error> {
-        let is_current = |opened: &Opened| self.chosen.is_current_since(opened.started_us);
+        let is_current = |opened: &OpenConnection| self.chosen.is_current_since(opened.started_us);
         let mut opened =
             self.idle.lock().take().filter(is_current).ok_or(io::Error::from(io::ErrorKind::NotConnected))?;
         // Unlike a protocol-level ping, a query also reaches the server behind a pooler.

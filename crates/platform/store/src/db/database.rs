@@ -1,11 +1,11 @@
 //! Opens and migrates the SQLite or PostgreSQL database that stores keys and usage records.
 
-use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, detached};
+use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, run_detached};
 use super::hosts::Hosts;
-use super::migrate::{self, NotMigrated};
+use super::migrate::{self, MigrationError};
 use super::schema::Schema;
 use super::sql::{Query, Row};
-use super::transaction::{Change, rows};
+use super::transaction::{DbTransaction, rows};
 use base::clock;
 use futures_util::future::BoxFuture;
 use sqlx::migrate::MigrateError;
@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that startup waits for the first connection to PostgreSQL, which takes under 1 s at the largest supported distance (100 ms).
 /// The connection keeps opening after that.
-const FIRST_WAIT: Duration = Duration::from_secs(3);
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum time that startup waits for the schema, in addition to the round trips below.
 const SCHEMA_WAIT: Duration = Duration::from_secs(5);
 /// The round trips needed to verify an up-to-date schema, including two new connections.
@@ -117,12 +117,12 @@ pub struct Database {
     /// A marker that is set once the schema is up to date.
     migrated: Arc<OnceCell<()>>,
     /// The migration task, which keeps running when no caller waits for it.
-    migrating: Arc<Mutex<Option<Migrating>>>,
+    migrating: Arc<Mutex<Option<MigrationTask>>>,
     /// The task that keeps connections pointed at the writable server, if there are several hosts.
     watch: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
-type Migrating = JoinHandle<Result<(), DatabaseError>>;
+type MigrationTask = JoinHandle<Result<(), DatabaseError>>;
 
 /// The connection pools of all lanes, in the order of [`Lane::ALL`].
 #[derive(Clone, Debug)]
@@ -155,12 +155,12 @@ impl Database {
     /// # Errors
     /// See [`DatabaseError`].
     pub async fn open_with(url: &str, schema: Schema) -> Result<Self, DatabaseError> {
-        Self::open_as(url, schema, false, &jobs::Jobs::default()).await
+        Self::open_for_node(url, schema, false, &jobs::Jobs::default()).await
     }
 
     /// Opens a database like [`Database::open_with`]. If `knows_keys` is set, the node has cached keys and can serve
     /// without the database, even if the database denies access.
-    pub(crate) async fn open_as(
+    pub(crate) async fn open_for_node(
         url: &str,
         schema: Schema,
         knows_keys: bool,
@@ -172,10 +172,10 @@ impl Database {
             (Self::sqlite(url, schema).await?, None)
         };
         if let Some(hosts) = hosts {
-            hosts.choose().await;
+            hosts.select_primary().await;
             database.watch = Some(Arc::new(hosts.watch(jobs)));
         }
-        let reached = tokio::time::timeout(FIRST_WAIT, database.measure_round_trip()).await;
+        let reached = tokio::time::timeout(FIRST_CONNECT_TIMEOUT, database.measure_round_trip()).await;
         let answers = matches!(reached, Ok(Ok(_)));
         let ready = match reached {
             Ok(Ok(round_trip)) => {
@@ -188,10 +188,10 @@ impl Database {
         let name = &database.name;
         match ready {
             Ok(Ok(())) => {}
-            Ok(Err(error)) if knows_keys && is_closed(&error) => {
+            Ok(Err(error)) if knows_keys && is_access_denied(&error) => {
                 tracing::error!(%error, "the database denied access to this node; using cached API keys until access is restored");
             }
-            Ok(Err(error)) if !database.is_absent(&error) => return Err(error),
+            Ok(Err(error)) if !database.is_unavailable(&error) => return Err(error),
             Ok(Err(error)) => {
                 tracing::warn!(%error, "the database is unavailable; continuing without it until it recovers")
             }
@@ -218,7 +218,7 @@ impl Database {
             .busy_timeout(BUSY_TIMEOUT);
         let failed = |source| DatabaseError::Open { name: path.to_owned(), source };
         // A new file can only switch to WAL mode while no other process has it open, and SQLite does not wait for that.
-        let _only_one = lock_beside(Path::new(path)).await.map_err(|error| failed(sqlx::Error::Io(error)))?;
+        let _only_one = acquire_lock_file(Path::new(path)).await.map_err(|error| failed(sqlx::Error::Io(error)))?;
         let pools = Lane::ALL.map(|lane| {
             let pool = SqlitePoolOptions::new().max_connections(lane.connections()).acquire_timeout(ACQUIRE_TIMEOUT);
             pool.connect_lazy_with(options.clone())
@@ -227,7 +227,7 @@ impl Database {
         for pool in &pools {
             drop(pool.acquire().await.map_err(failed)?);
         }
-        Ok(Self::of(Pools::Sqlite(pools, path.into()), schema, path.to_owned()))
+        Ok(Self::from_pools(Pools::Sqlite(pools, path.into()), schema, path.to_owned()))
     }
 
     fn postgres(url: &str, schema: Schema) -> Result<(Self, Option<Hosts>), DatabaseError> {
@@ -241,15 +241,15 @@ impl Database {
         let probes = ProbeConnection::default();
         let pools = Lane::ALL.map(|lane| connections::pool(options, lane.connections(), &probes.chosen));
         let hosts = (all.len() > 1).then(|| Hosts { all, pools: pools.clone(), chosen: probes.chosen.clone() });
-        Ok((Self::of(Pools::Postgres(pools, probes), schema, name), hosts))
+        Ok((Self::from_pools(Pools::Postgres(pools, probes), schema, name), hosts))
     }
 
-    fn of(pools: Pools, schema: Schema, name: String) -> Self {
+    fn from_pools(pools: Pools, schema: Schema, name: String) -> Self {
         Self { pools, schema, lane: Lane::Work, name, migrated: Arc::default(), migrating: Arc::default(), watch: None }
     }
 
     /// Returns a handle to the same database that uses the connections of `lane`.
-    pub(crate) fn on(&self, lane: Lane) -> Self {
+    pub(crate) fn with_lane(&self, lane: Lane) -> Self {
         Self { lane, ..self.clone() }
     }
 
@@ -269,7 +269,7 @@ impl Database {
     /// Makes one round trip on the connection for probes. Never opens a connection to PostgreSQL.
     pub(crate) async fn ping(&self) -> Result<(), DatabaseError> {
         let pinged = match &self.pools {
-            Pools::Sqlite(..) => self.on(Lane::Keys).run(super::sql::sql("SELECT 1")).await.map(drop),
+            Pools::Sqlite(..) => self.with_lane(Lane::Keys).run(super::sql::sql("SELECT 1")).await.map(drop),
             Pools::Postgres(_, probes) => probes.ping().await,
         };
         pinged.map_err(|source| self.open_error(source))
@@ -288,7 +288,7 @@ impl Database {
 
     /// Waits until the schema is up to date. The migration continues if the caller stops waiting.
     pub(crate) async fn ensure_migrated(&self) -> Result<(), DatabaseError> {
-        self.migrated.get_or_try_init(|| self.migrate_apart()).await.copied()
+        self.migrated.get_or_try_init(|| self.migrate_detached()).await.copied()
     }
 
     /// Checks that the database responds, and brings its schema up to date.
@@ -317,7 +317,7 @@ impl Database {
         self.migrated.initialized()
     }
 
-    async fn migrate_apart(&self) -> Result<(), DatabaseError> {
+    async fn migrate_detached(&self) -> Result<(), DatabaseError> {
         let mut migrating = self.migrating.lock().await;
         let run = migrating.get_or_insert_with(|| {
             let database = self.clone();
@@ -335,21 +335,21 @@ impl Database {
             Pools::Sqlite([_, pool, _], path) => {
                 // SQLite has no advisory locks. A lock on an adjacent file serves the same purpose for processes on one
                 // machine.
-                let _only_one = lock_beside(path).await.map_err(|error| failed(sqlx::Error::Io(error).into()))?;
+                let _only_one = acquire_lock_file(path).await.map_err(|error| failed(sqlx::Error::Io(error).into()))?;
                 self.schema.sqlite().run(pool).await.map_err(failed)
             }
             Pools::Postgres([_, pool, _], _) => {
                 let migrated = migrate::postgres(&pool.connect_options(), self.schema, &self.name).await;
                 migrated.map_err(|why| match why {
-                    NotMigrated::Failed(source) => failed(source),
-                    NotMigrated::Forgetful => DatabaseError::Pooler { name: self.name.clone() },
+                    MigrationError::Failed(source) => failed(source),
+                    MigrationError::Forgetful => DatabaseError::Pooler { name: self.name.clone() },
                 })
             }
         }
     }
 
     /// Returns whether an error means that the server is unavailable, as opposed to misconfigured or broken.
-    pub fn is_absent(&self, error: &DatabaseError) -> bool {
+    pub fn is_unavailable(&self, error: &DatabaseError) -> bool {
         let Some(cause) = cause(error) else { return false };
         let absent = match cause {
             // A server that goes down during the handshake causes a protocol error.
@@ -365,12 +365,12 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub fn all(&self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
+    pub fn fetch_all(&self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
                 Pool::Sqlite(pool) => Ok(rows(query.for_sqlite().fetch_all(pool).await?, Row::Sqlite)),
                 Pool::Postgres(pool) => Ok(rows(
-                    query.for_postgres().fetch_all(&mut *detached(pool.acquire()).await?).await?,
+                    query.for_postgres().fetch_all(&mut *run_detached(pool.acquire()).await?).await?,
                     Row::Postgres,
                 )),
             }
@@ -381,13 +381,13 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub fn first(&self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
+    pub fn fetch_optional(&self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
                 Pool::Sqlite(pool) => Ok(query.for_sqlite().fetch_optional(pool).await?.map(Row::Sqlite)),
                 Pool::Postgres(pool) => Ok(query
                     .for_postgres()
-                    .fetch_optional(&mut *detached(pool.acquire()).await?)
+                    .fetch_optional(&mut *run_detached(pool.acquire()).await?)
                     .await?
                     .map(Row::Postgres)),
             }
@@ -403,7 +403,7 @@ impl Database {
             match self.pool() {
                 Pool::Sqlite(pool) => Ok(query.for_sqlite().execute(pool).await?.rows_affected()),
                 Pool::Postgres(pool) => {
-                    Ok(query.for_postgres().execute(&mut *detached(pool.acquire()).await?).await?.rows_affected())
+                    Ok(query.for_postgres().execute(&mut *run_detached(pool.acquire()).await?).await?.rows_affected())
                 }
             }
         })
@@ -414,10 +414,10 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub fn begin(&self) -> BoxFuture<'_, Result<Change, sqlx::Error>> {
+    pub fn begin(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
-                Pool::Sqlite(pool) => pool.begin_with("BEGIN IMMEDIATE").await.map(Change::Sqlite),
+                Pool::Sqlite(pool) => pool.begin_with("BEGIN IMMEDIATE").await.map(DbTransaction::Sqlite),
                 Pool::Postgres(pool) => begin(pool, "BEGIN").await,
             }
         })
@@ -427,14 +427,14 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub(super) fn begin_reading(&self) -> BoxFuture<'_, Result<Change, sqlx::Error>> {
+    pub(super) fn begin_reading(&self) -> BoxFuture<'_, Result<DbTransaction, sqlx::Error>> {
         Box::pin(async move {
             let mut reading = match self.pool() {
-                Pool::Sqlite(pool) => pool.begin_with("BEGIN DEFERRED").await.map(Change::Sqlite)?,
+                Pool::Sqlite(pool) => pool.begin_with("BEGIN DEFERRED").await.map(DbTransaction::Sqlite)?,
                 Pool::Postgres(pool) => begin(pool, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?,
             };
             // The first statement establishes the snapshot.
-            reading.all(super::sql::sql("SELECT count(*) AS n FROM roles")).await?;
+            reading.fetch_all(super::sql::sql("SELECT count(*) AS n FROM roles")).await?;
             Ok(reading)
         })
     }
@@ -451,7 +451,7 @@ impl Database {
                 probes.close().await;
             }
             for lane in Lane::ALL {
-                match self.on(lane).pool() {
+                match self.with_lane(lane).pool() {
                     Pool::Sqlite(pool) => pool.close().await,
                     Pool::Postgres(pool) => pool.close().await,
                 }
@@ -460,9 +460,9 @@ impl Database {
     }
 }
 
-async fn begin(pool: &PgPool, statement: &'static str) -> Result<Change, sqlx::Error> {
+async fn begin(pool: &PgPool, statement: &'static str) -> Result<DbTransaction, sqlx::Error> {
     let pool = pool.clone();
-    detached(async move { pool.begin_with(statement).await }).await.map(Change::Postgres)
+    run_detached(async move { pool.begin_with(statement).await }).await.map(DbTransaction::Postgres)
 }
 
 fn cause(error: &DatabaseError) -> Option<&sqlx::Error> {
@@ -479,13 +479,13 @@ fn cause(error: &DatabaseError) -> Option<&sqlx::Error> {
 /// Returns whether the database is reachable but denies access.
 ///
 /// Class 28 is a wrong user or password, 25006 is a read-only server, and 42501 is a missing privilege.
-fn is_closed(error: &DatabaseError) -> bool {
+fn is_access_denied(error: &DatabaseError) -> bool {
     let code = cause(error).and_then(sqlx::Error::as_database_error).and_then(|error| error.code());
     code.is_some_and(|code| code.starts_with("28") || code == "25006" || code == "42501")
 }
 
 /// Waits for the lock on a file next to the database. Dropping the returned file releases the lock.
-async fn lock_beside(path: &Path) -> std::io::Result<File> {
+async fn acquire_lock_file(path: &Path) -> std::io::Result<File> {
     let mut name = path.as_os_str().to_owned();
     name.push("-migrating");
     let locked = tokio::task::spawn_blocking(move || {

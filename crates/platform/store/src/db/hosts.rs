@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The interval between checks that the current server is still writable.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of one query on an open connection: 20 round trips at the largest supported distance (100 ms).
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening a connection.
@@ -20,9 +20,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time at which the server last changed or was lost. Connections opened before then are no longer used.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Chosen(Arc<AtomicU64>);
+pub(super) struct ServerEpoch(Arc<AtomicU64>);
 
-impl Chosen {
+impl ServerEpoch {
     /// Returns whether a connection of this age goes to the current server.
     pub(super) fn is_current(&self, age: Duration) -> bool {
         let age_us = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
@@ -45,15 +45,15 @@ impl Chosen {
 pub(super) struct Hosts {
     pub(super) all: Vec<PgConnectOptions>,
     pub(super) pools: [PgPool; 3],
-    pub(super) chosen: Chosen,
+    pub(super) chosen: ServerEpoch,
 }
 
 impl Hosts {
     /// Points the pools at the writable server. Changes nothing if no server is writable.
-    pub(super) async fn choose(&self) {
+    pub(super) async fn select_primary(&self) {
         let asked = self.all.iter().map(async |host| {
             let mut connection = PgConnection::connect_with(host).await?;
-            let takes_changes = takes_changes(&mut connection).await;
+            let takes_changes = is_writable(&mut connection).await;
             // The result is known, so a failure to close does not matter.
             let _ = connection.close().await;
             takes_changes
@@ -82,11 +82,9 @@ impl Hosts {
     pub(super) fn watch(self, jobs: &Jobs) -> AbortOnDropHandle<()> {
         // The final runs of other jobs may need a failover.
         let job = Job::new("database-failover").reported_elsewhere().outlives_stores();
-        AbortOnDropHandle::new(
-            jobs.schedule(job, Schedule::every(ASK_EVERY), (self, None), |(hosts, current)| {
-                Box::pin(hosts.check(current))
-            }),
-        )
+        AbortOnDropHandle::new(jobs.schedule(job, Schedule::every(CHECK_INTERVAL), (self, None), |(hosts, current)| {
+            Box::pin(hosts.check(current))
+        }))
     }
 
     async fn check(&self, current: &mut Option<PgConnection>) -> Outcome {
@@ -99,17 +97,17 @@ impl Hosts {
             }
         };
         if let Ok(mut connection) = connection
-            && let Ok(Ok(true)) = tokio::time::timeout(QUERY_TIMEOUT, takes_changes(&mut connection)).await
+            && let Ok(Ok(true)) = tokio::time::timeout(QUERY_TIMEOUT, is_writable(&mut connection)).await
         {
             *current = Some(connection);
             return Ok(());
         }
-        self.choose().await;
+        self.select_primary().await;
         Err("the current host is down or read-only".into())
     }
 }
 
-async fn takes_changes(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
+async fn is_writable(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     use sqlx::Row as _;
     // This is the check that libpq uses for `target_session_attrs=read-write`.
     let text = "SELECT NOT pg_is_in_recovery() AND current_setting('default_transaction_read_only') = 'off'";

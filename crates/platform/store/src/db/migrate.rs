@@ -11,14 +11,14 @@ use sqlx::{Connection, Executor, Postgres, Row, Transaction};
 use std::time::Duration;
 
 /// The interval between progress messages during a long migration.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The factor by which sqlx multiplies the hash of the database name to get the ID of its migration lock.
 const SQLX_LOCK: i64 = 0x3d32_ad9e;
 
 /// An error that prevents a schema migration.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotMigrated {
+pub(super) enum MigrationError {
     /// The database rejected the operation or is unreachable.
     #[error(transparent)]
     Failed(#[from] MigrateError),
@@ -27,18 +27,18 @@ pub(super) enum NotMigrated {
     Forgetful,
 }
 
-impl From<sqlx::Error> for NotMigrated {
+impl From<sqlx::Error> for MigrationError {
     fn from(error: sqlx::Error) -> Self {
-        Self::from(MigrateError::Execute(error)).naming_the_pooler()
+        Self::from(MigrateError::Execute(error)).detect_pooler()
     }
 }
 
-impl NotMigrated {
+impl MigrationError {
     /// Converts the errors that a transaction-mode pooler causes to `Forgetful`.
     ///
     /// 26000 is an unknown prepared statement, and 42P05 is a duplicate prepared statement. See
     /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
-    fn naming_the_pooler(self) -> Self {
+    fn detect_pooler(self) -> Self {
         if matches!(self.code().as_deref(), Some("26000" | "42P05")) { Self::Forgetful } else { self }
     }
 
@@ -58,7 +58,7 @@ impl NotMigrated {
 
 /// Migrates a PostgreSQL database. If the server is read-only, only verifies that the schema is current. `name` is used
 /// in log messages.
-pub(super) async fn postgres(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), NotMigrated> {
+pub(super) async fn postgres(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), MigrationError> {
     match migrate(options, schema, name).await {
         Err(error) if error.is_read_only() && is_current(options, schema).await => Ok(()),
         done => done,
@@ -80,10 +80,10 @@ async fn applied_versions(connection: &mut PgConnection) -> Result<Vec<i64>, sql
     rows.iter().map(|row| row.try_get(0)).collect()
 }
 
-async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), NotMigrated> {
+async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), MigrationError> {
     let mut keeper = PgConnection::connect_with(options).await?;
     let mut lock = keeper.begin().await?;
-    take(&mut lock, name).await?;
+    acquire_lock(&mut lock, name).await?;
     let mut worker = PgConnection::connect_with(options).await?;
     let schema = schema.postgres();
     let steps: Vec<&Migration> = schema.iter().collect();
@@ -97,8 +97,8 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
         let began_us = boot_us();
         let mut running = Box::pin(schema.run_direct(Some(step.version), &mut worker, false));
         loop {
-            match tokio::time::timeout(TELL_EVERY, &mut running).await {
-                Ok(ran) => break ran.map_err(|error| NotMigrated::from(error).naming_the_pooler())?,
+            match tokio::time::timeout(PROGRESS_INTERVAL, &mut running).await {
+                Ok(ran) => break ran.map_err(|error| MigrationError::from(error).detect_pooler())?,
                 Err(_) => {
                     let step = &*step.description;
                     let seconds = seconds_since(began_us);
@@ -109,12 +109,12 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
             }
         }
     }
-    sqlx::query(SAME).execute(&mut worker).await?;
+    sqlx::query(POOLER_PROBE_SQL).execute(&mut worker).await?;
     lock.commit().await?;
     // Detect an incompatible pooler. It assigns the connection that just became free by the second attempt at the
     // latest, and the statement prepared earlier must be known on that connection.
     for _ in 0..3 {
-        sqlx::query(SAME).execute(&mut worker).await?;
+        sqlx::query(POOLER_PROBE_SQL).execute(&mut worker).await?;
     }
     // Both connections are private to this run, so a failure to close does not matter.
     let _ = (worker.close().await, keeper.close().await);
@@ -122,10 +122,10 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
 }
 
 /// A statement that is prepared once and reused to detect an incompatible pooler.
-const SAME: &str = "SELECT 1 AS same";
+const POOLER_PROBE_SQL: &str = "SELECT 1 AS same";
 
 /// Waits until no other node is migrating, and takes the migration lock for the lifetime of the transaction.
-async fn take(lock: &mut Transaction<'_, Postgres>, name: &str) -> Result<(), NotMigrated> {
+async fn acquire_lock(lock: &mut Transaction<'_, Postgres>, name: &str) -> Result<(), MigrationError> {
     // This transaction is idle while the other connection works, and some servers terminate idle transactions.
     sqlx::raw_sql("SET LOCAL idle_in_transaction_session_timeout = 0").execute(&mut **lock).await?;
     let database: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&mut **lock).await?;
@@ -133,7 +133,7 @@ async fn take(lock: &mut Transaction<'_, Postgres>, name: &str) -> Result<(), No
     let began_us = boot_us();
     let mut taking = Box::pin(sqlx::query("SELECT pg_advisory_xact_lock($1)").bind(number).execute(&mut **lock));
     loop {
-        match tokio::time::timeout(TELL_EVERY, &mut taking).await {
+        match tokio::time::timeout(PROGRESS_INTERVAL, &mut taking).await {
             Ok(taken) => return Ok(taken.map(drop)?),
             Err(_) => tracing::info!(
                 database = name,

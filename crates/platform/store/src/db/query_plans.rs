@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// The tables that grow with use, including their one- and two-letter aliases in the view of keys.
-const GROWING: [&str; 28] = [
+const GROWING_TABLES: [&str; 28] = [
     "api_keys",
     "audit_events",
     "batch_files",
@@ -39,23 +39,24 @@ const GROWING: [&str; 28] = [
 
 thread_local! {
     /// The queries that the test on this thread has run, with their counts.
-    static ASKED: RefCell<BTreeMap<String, (Query, usize)>> = const { RefCell::new(BTreeMap::new()) };
+    static RECORDED_QUERIES: RefCell<BTreeMap<String, (Query, usize)>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Records a query.
-pub(super) fn note(query: &Query) {
-    ASKED.with_borrow_mut(|asked| {
+pub(super) fn record_query(query: &Query) {
+    RECORDED_QUERIES.with_borrow_mut(|asked| {
         asked.entry(query.text().to_owned()).or_insert_with(|| (query.clone(), 0)).1 += 1;
     });
 }
 
 /// Returns the number of executed queries whose text contains `part`.
-pub(crate) fn asked(part: &str) -> usize {
-    ASKED.with_borrow(|asked| asked.iter().filter(|(text, _)| text.contains(part)).map(|(_, (_, times))| times).sum())
+pub(crate) fn count_matching(part: &str) -> usize {
+    RECORDED_QUERIES
+        .with_borrow(|asked| asked.iter().filter(|(text, _)| text.contains(part)).map(|(_, (_, times))| times).sum())
 }
 
 /// Asserts that no recorded query scans a growing table. PostgreSQL must be configured to avoid sequential scans.
-pub(crate) async fn none_scans(database: &Database) {
+pub(crate) async fn assert_no_scans(database: &Database) {
     let (asked, problems) = scans(database).await;
     assert!(asked > 5, "too little was asked");
     assert!(problems.is_empty(), "whole tables are read:\n{}", problems.join("\n"));
@@ -63,7 +64,7 @@ pub(crate) async fn none_scans(database: &Database) {
 
 /// Returns the number of checked queries and a description of each full table scan.
 async fn scans(database: &Database) -> (usize, Vec<String>) {
-    let asked = ASKED.take();
+    let asked = RECORDED_QUERIES.take();
     let (how, column, scan) = match database.is_server() {
         true => ("EXPLAIN ", "QUERY PLAN", "Seq Scan on "),
         false => ("EXPLAIN QUERY PLAN ", "detail", "SCAN "),
@@ -71,10 +72,10 @@ async fn scans(database: &Database) -> (usize, Vec<String>) {
     let reads = |text: &&String| ["SELECT", "UPDATE", "DELETE", "WITH"].iter().any(|verb| text.starts_with(verb));
     let mut problems = Vec::new();
     for text in asked.keys().filter(reads) {
-        let plan = database.all(asked[text].0.clone().explained(how)).await.unwrap();
+        let plan = database.fetch_all(asked[text].0.clone().explain(how)).await.unwrap();
         for line in plan.iter().map(|row| row.text(column).unwrap()) {
             let scanned = line.split_once(scan).and_then(|(_, table)| table.split_whitespace().next());
-            if scanned.is_some_and(|table| GROWING.contains(&table)) {
+            if scanned.is_some_and(|table| GROWING_TABLES.contains(&table)) {
                 problems.push(format!("{}\n    in {text}", line.trim()));
             }
         }
@@ -89,9 +90,9 @@ async fn a_full_table_scan_is_detected_on_both_databases() {
     let postgres = format!("{}?options[enable_seqscan]=off", server.create("plans").unwrap());
     for url in [format!("sqlite:{}", dir.path().join("i.db").display()), postgres] {
         let database = Database::open(&url).await.unwrap();
-        ASKED.take();
+        RECORDED_QUERIES.take();
         for text in ["SELECT id FROM api_keys WHERE name = $1 OR $1 = ''", "SELECT id FROM users WHERE name = $1"] {
-            database.all(super::sql::sql(text).bind("app")).await.unwrap();
+            database.fetch_all(super::sql::sql(text).bind("app")).await.unwrap();
         }
         let (asked, problems) = scans(&database).await;
         assert_eq!((asked, problems.len()), (2, 1), "{problems:?}");

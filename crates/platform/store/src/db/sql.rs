@@ -24,20 +24,20 @@ pub fn sql(text: &'static str) -> Query {
 }
 
 /// Creates a statement from text that was built from constants. The text must never contain external input.
-pub fn sql_of(constants: String) -> Query {
+pub fn dynamic_sql(constants: String) -> Query {
     Query { text: Cow::Owned(constants), unnumbered: None, values: Vec::new() }
 }
 
 /// Creates an `INSERT` statement with one parameter per column. The column names must be constants.
-pub fn insertion(table: &'static str, columns: &str) -> Query {
+pub fn insert_sql(table: &'static str, columns: &str) -> Query {
     let places: Vec<String> = (1..=columns.split(", ").count()).map(|place| format!("${place}")).collect();
-    sql_of(format!("INSERT INTO {table} ({columns}) VALUES ({})", places.join(", ")))
+    dynamic_sql(format!("INSERT INTO {table} ({columns}) VALUES ({})", places.join(", ")))
 }
 
 /// Creates a statement from a constant, replacing each `{}` with the list of values.
 ///
 /// The list is padded to a power of eight by repeating its last value, which limits the number of prepared statements.
-pub fn sql_among<V: Into<Value>>(text: &'static str, values: impl IntoIterator<Item = V>) -> Query {
+pub fn sql_with_list<V: Into<Value>>(text: &'static str, values: impl IntoIterator<Item = V>) -> Query {
     let mut values: Vec<Value> = values.into_iter().map(Into::into).collect();
     if let Some(last) = values.last().cloned() {
         let sizes = std::iter::successors(Some(1), |size| Some(8 * size));
@@ -45,14 +45,14 @@ pub fn sql_among<V: Into<Value>>(text: &'static str, values: impl IntoIterator<I
         values.resize(size, last);
     }
     let places: Vec<String> = (1..=values.len()).map(|place| format!("${place}")).collect();
-    sql_of(text.replace("{}", &places.join(", "))).bind_all(values)
+    dynamic_sql(text.replace("{}", &places.join(", "))).bind_all(values)
 }
 
 /// Creates a statement with very many values, each used once and in order.
 ///
 /// SQLite gets a separate text with `?` placeholders, because it searches all parameters for the name of each numbered
 /// parameter.
-pub fn sql_in_order(numbered: &'static str, unnumbered: &'static str) -> Query {
+pub fn positional_sql(numbered: &'static str, unnumbered: &'static str) -> Query {
     Query { text: Cow::Borrowed(numbered), unnumbered: Some(Cow::Borrowed(unnumbered)), values: Vec::new() }
 }
 
@@ -68,8 +68,8 @@ pub enum Value {
 }
 
 impl Query {
-    /// Creates a statement like [`sql_in_order`], from texts that were built from constants.
-    pub(super) fn of_constants(numbered: String, unnumbered: String) -> Self {
+    /// Creates a statement like [`positional_sql`], from texts that were built from constants.
+    pub(super) fn positional(numbered: String, unnumbered: String) -> Self {
         Self { text: Cow::Owned(numbered), unnumbered: Some(Cow::Owned(unnumbered)), values: Vec::new() }
     }
 
@@ -92,25 +92,25 @@ impl Query {
 
     /// Prefixes the statement with `how`, to query its execution plan.
     #[cfg(test)]
-    pub(super) fn explained(self, how: &str) -> Self {
+    pub(super) fn explain(self, how: &str) -> Self {
         Self { text: Cow::Owned(format!("{how}{}", self.text)), ..self }
     }
 
-    pub(super) fn for_sqlite(mut self) -> Prepared<Sqlite> {
+    pub(super) fn for_sqlite(mut self) -> PreparedQuery<Sqlite> {
         if let Some(unnumbered) = self.unnumbered.take() {
             self.text = unnumbered;
         }
-        prepared(self)
+        prepare(self)
     }
 
-    pub(super) fn for_postgres(self) -> Prepared<Postgres> {
-        prepared(self)
+    pub(super) fn for_postgres(self) -> PreparedQuery<Postgres> {
+        prepare(self)
     }
 }
 
-pub(super) type Prepared<DB> = sqlx::query::Query<'static, DB, <DB as Database>::Arguments>;
+pub(super) type PreparedQuery<DB> = sqlx::query::Query<'static, DB, <DB as Database>::Arguments>;
 
-fn prepared<DB: Database>(query: Query) -> Prepared<DB>
+fn prepare<DB: Database>(query: Query) -> PreparedQuery<DB>
 where
     DB::Arguments: sqlx::IntoArguments<DB>,
     Option<i64>: Encode<'static, DB> + Type<DB>,
@@ -118,7 +118,7 @@ where
     Option<Vec<u8>>: Encode<'static, DB> + Type<DB>,
 {
     #[cfg(test)]
-    super::query_plans::note(&query);
+    super::query_plans::record_query(&query);
     let mut arguments = DB::Arguments::default();
     for value in query.values {
         let bound = match value {
@@ -197,18 +197,18 @@ impl Row {
     ///
     /// # Errors
     /// Returns an error if the column contains any other value.
-    pub fn whole(&self, column: &str) -> Result<u64, sqlx::Error> {
-        self.optional_whole(column)?.ok_or_else(|| unreadable(column, "is null"))
+    pub fn unsigned(&self, column: &str) -> Result<u64, sqlx::Error> {
+        self.optional_unsigned(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     /// Reads a nullable, non-negative integer.
     ///
     /// # Errors
     /// Returns an error if the column contains any other value.
-    pub fn optional_whole(&self, column: &str) -> Result<Option<u64>, sqlx::Error> {
+    pub fn optional_unsigned(&self, column: &str) -> Result<Option<u64>, sqlx::Error> {
         match self.get::<Option<i64>>(column)? {
             None => Ok(None),
-            Some(value) => u64::try_from(value).map(Some).map_err(|_| unreadable(column, "is negative")),
+            Some(value) => u64::try_from(value).map(Some).map_err(|_| decode_error(column, "is negative")),
         }
     }
 
@@ -217,7 +217,7 @@ impl Row {
     /// # Errors
     /// Returns an error if the column contains any other value.
     pub fn text(&self, column: &str) -> Result<String, sqlx::Error> {
-        self.optional_text(column)?.ok_or_else(|| unreadable(column, "is null"))
+        self.optional_text(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     /// Reads a nullable string.
@@ -233,7 +233,7 @@ impl Row {
     /// # Errors
     /// Returns an error if the column contains any other value.
     pub fn bytes<const N: usize>(&self, column: &str) -> Result<[u8; N], sqlx::Error> {
-        self.optional_bytes(column)?.ok_or_else(|| unreadable(column, "is null"))
+        self.optional_bytes(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     /// Reads a nullable value of exactly `N` bytes.
@@ -242,7 +242,7 @@ impl Row {
     /// Returns an error if the column contains any other value.
     pub fn optional_bytes<const N: usize>(&self, column: &str) -> Result<Option<[u8; N]>, sqlx::Error> {
         let Some(bytes) = self.get::<Option<Vec<u8>>>(column)? else { return Ok(None) };
-        bytes.try_into().map(Some).map_err(|_| unreadable(column, "has an unexpected length"))
+        bytes.try_into().map(Some).map_err(|_| decode_error(column, "has an unexpected length"))
     }
 
     /// Reads a signed integer.
@@ -250,7 +250,7 @@ impl Row {
     /// # Errors
     /// Returns an error if the column contains any other value.
     pub fn signed(&self, column: &str) -> Result<i64, sqlx::Error> {
-        self.optional_signed(column)?.ok_or_else(|| unreadable(column, "is null"))
+        self.optional_signed(column)?.ok_or_else(|| decode_error(column, "is null"))
     }
 
     pub(crate) fn optional_signed(&self, column: &str) -> Result<Option<i64>, sqlx::Error> {
@@ -274,6 +274,6 @@ impl Row {
 }
 
 /// Returns the error for a column that contains a value that the gateway never writes.
-pub fn unreadable(column: &str, problem: &'static str) -> sqlx::Error {
+pub fn decode_error(column: &str, problem: &'static str) -> sqlx::Error {
     sqlx::Error::ColumnDecode { index: column.to_owned(), source: problem.into() }
 }

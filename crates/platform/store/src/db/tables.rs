@@ -1,14 +1,14 @@
 //! Column metadata and generic inserts, which allow rows from either type of database to be written to the other.
 
 use super::sql::{Query, Value, sql};
-use super::transaction::Change;
+use super::transaction::DbTransaction;
 
 /// The maximum number of values in one statement. PostgreSQL allows 65,535 and SQLite 32,766.
 pub(super) const VALUES_MAX: usize = 8_192;
 
 /// The data type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ColumnType {
     Whole,
     Text,
     Bytes,
@@ -17,34 +17,34 @@ pub(super) enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Column {
     pub(super) name: String,
-    pub(super) kind: Kind,
+    pub(super) kind: ColumnType,
 }
 
 /// Returns the `SELECT` list for these columns. Integers are cast because PostgreSQL has several integer sizes.
-pub(super) fn selection(columns: &[Column]) -> String {
+pub(super) fn select_list(columns: &[Column]) -> String {
     let selected = |column: &Column| match (&*column.name, column.kind) {
-        (name, Kind::Whole) => format!("CAST({name} AS BIGINT) AS {name}"),
+        (name, ColumnType::Whole) => format!("CAST({name} AS BIGINT) AS {name}"),
         (name, _) => name.to_owned(),
     };
     columns.iter().map(selected).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the columns of a table in their declared order.
-pub(super) async fn columns(change: &mut Change, table: &str) -> Result<Vec<Column>, sqlx::Error> {
+pub(super) async fn columns(change: &mut DbTransaction, table: &str) -> Result<Vec<Column>, sqlx::Error> {
     let query = match change {
-        Change::Sqlite(_) => sql("SELECT name, type FROM pragma_table_info($1) ORDER BY cid"),
-        Change::Postgres(_) => {
+        DbTransaction::Sqlite(_) => sql("SELECT name, type FROM pragma_table_info($1) ORDER BY cid"),
+        DbTransaction::Postgres(_) => {
             sql("SELECT column_name::text AS name, data_type::text AS type FROM information_schema.columns \
                  WHERE table_name = $1 AND table_schema = current_schema() ORDER BY ordinal_position")
         }
     };
     let mut columns = Vec::new();
-    for row in change.all(query.bind(table)).await? {
+    for row in change.fetch_all(query.bind(table)).await? {
         let name = row.text("name")?;
         let kind = match row.text("type")?.to_ascii_lowercase().as_str() {
-            "text" => Kind::Text,
-            "bytea" | "blob" => Kind::Bytes,
-            _ => Kind::Whole,
+            "text" => ColumnType::Text,
+            "bytea" | "blob" => ColumnType::Bytes,
+            _ => ColumnType::Whole,
         };
         columns.push(Column { name, kind });
     }
@@ -54,17 +54,17 @@ pub(super) async fn columns(change: &mut Change, table: &str) -> Result<Vec<Colu
 /// Inserts rows from a flat list of values. Table and column names must come from the database itself, never from
 /// external input.
 pub(super) async fn insert(
-    change: &mut Change,
+    change: &mut DbTransaction,
     table: &str,
     columns: &[Column],
     values: Vec<Value>,
 ) -> Result<(), sqlx::Error> {
-    insert_or(change, table, columns, values, "").await
+    insert_on_conflict(change, table, columns, values, "").await
 }
 
 /// Inserts rows like [`insert`], with `conflict` as the clause that handles existing rows.
-pub(super) async fn insert_or(
-    change: &mut Change,
+pub(super) async fn insert_on_conflict(
+    change: &mut DbTransaction,
     table: &str,
     columns: &[Column],
     values: Vec<Value>,
@@ -82,5 +82,5 @@ pub(super) async fn insert_or(
     let numbered =
         format!("{begin} OVERRIDING SYSTEM VALUE VALUES {} {conflict}", rows(&|place| format!("${}", place + 1)));
     let unnumbered = format!("{begin} VALUES {} {conflict}", rows(&|_| "?".to_owned()));
-    change.run(Query::of_constants(numbered, unnumbered).bind_all(values)).await.map(drop)
+    change.run(Query::positional(numbered, unnumbered).bind_all(values)).await.map(drop)
 }

@@ -6,19 +6,19 @@ use futures_util::future::BoxFuture;
 use sqlx::{Postgres, Sqlite, Transaction};
 
 /// A database transaction, which is rolled back when dropped.
-pub enum Change {
+pub enum DbTransaction {
     /// A SQLite transaction.
     Sqlite(Transaction<'static, Sqlite>),
     /// A PostgreSQL transaction.
     Postgres(Transaction<'static, Postgres>),
 }
 
-impl Change {
+impl DbTransaction {
     /// Runs a query and returns all rows.
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub fn all(&mut self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
+    pub fn fetch_all(&mut self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self {
                 Self::Sqlite(change) => Ok(rows(query.for_sqlite().fetch_all(&mut **change).await?, Row::Sqlite)),
@@ -31,7 +31,7 @@ impl Change {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub(super) fn each<'a>(
+    pub(super) fn for_each_row<'a>(
         &'a mut self,
         query: Query,
         mut see: impl FnMut(Row) + Send + 'a,
@@ -59,7 +59,7 @@ impl Change {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub(super) fn hand_on(
+    pub(super) fn stream_rows(
         &mut self,
         query: Query,
         size: usize,
@@ -99,8 +99,8 @@ impl Change {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub fn first(&mut self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
-        Box::pin(async move { Ok(self.all(query).await?.into_iter().next()) })
+    pub fn fetch_optional(&mut self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
+        Box::pin(async move { Ok(self.fetch_all(query).await?.into_iter().next()) })
     }
 
     /// Runs a statement and returns the number of affected rows.

@@ -10,9 +10,9 @@ mod checksum;
 
 use self::checksum::verify_table;
 use super::database::{Database, Lane};
-use super::sql::{Query, Row, Value, sql, sql_of};
-use super::tables::{self, Column, Kind, VALUES_MAX, insert_or};
-use super::transaction::Change;
+use super::sql::{Query, Row, Value, dynamic_sql, sql};
+use super::tables::{self, Column, ColumnType, VALUES_MAX, insert_on_conflict};
+use super::transaction::DbTransaction;
 use base::clock::wall_us;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc;
@@ -64,21 +64,21 @@ const USAGE: &str = "usage_entries";
 const REJECTIONS: &str = "usage_rejections";
 
 /// The tables whose IDs the database generates.
-const NUMBERED: [&str; 3] = ["audit_events", "outbox", "usage_groups"];
+const AUTO_ID_TABLES: [&str; 3] = ["audit_events", "outbox", "usage_groups"];
 /// The number of IDs reserved for rows that still arrive from the source while nodes already write to the destination.
-const FREE_NUMBERS: u64 = 100_000;
+const RESERVED_IDS: u64 = 100_000;
 
 /// The number of earlier audit IDs to rescan. An event gets its ID before it commits, so it can appear after events
 /// with higher IDs.
-const LATE_MAX: u64 = 1_000;
+const RESCAN_IDS: u64 = 1_000;
 /// The period to rescan for late rows in tables that are followed by timestamp.
-const LATE_US: u64 = 60_000_000;
+const RESCAN_US: u64 = 60_000_000;
 
 const HOUR_US: u64 = 3_600_000_000;
 
 /// An error that stops a move. Copied rows are kept, and the next attempt resumes from there.
 #[derive(Debug, thiserror::Error)]
-pub enum NotMoved {
+pub enum TransferError {
     /// The destination is already in use.
     #[error("the database {name} already contains {table}; use an empty database")]
     InUse {
@@ -118,16 +118,16 @@ pub struct Progress {
 
 /// The result of the initial copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Moved {
+pub struct CopySummary {
     /// The number of rows copied and verified, by table.
     pub rows: BTreeMap<&'static str, u64>,
     /// The position from which to follow later changes.
-    pub followed: Followed,
+    pub followed: SyncCursor,
 }
 
 /// The position up to which changes have been applied to the destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Followed {
+pub struct SyncCursor {
     /// The ID of the last applied audit event. `seen` contains the recent IDs that have been applied.
     last: u64,
     seen: BTreeSet<u64>,
@@ -137,36 +137,37 @@ pub struct Followed {
 
 /// A move from one database to another.
 #[derive(Clone, Debug)]
-pub struct Mover {
+pub struct DatabaseTransfer {
     from: Database,
     to: Database,
 }
 
-impl Mover {
+impl DatabaseTransfer {
     /// Checks that the move is possible and marks the destination as being filled. No node starts with the destination
     /// until the copy is complete.
     ///
     /// # Errors
-    /// See [`NotMoved`].
-    pub async fn begin(from: Database, to: Database) -> Result<Self, NotMoved> {
-        let mover = Self { from: from.on(Lane::Reports), to };
+    /// See [`TransferError`].
+    pub async fn start(from: Database, to: Database) -> Result<Self, TransferError> {
+        let mover = Self { from: from.with_lane(Lane::Reports), to };
         let source = id(&mover.from).await?;
         if source == id(&mover.to).await? {
-            return Err(NotMoved::Same);
+            return Err(TransferError::Same);
         }
         let mut change = mover.to.begin().await?;
         let known = sql("SELECT source FROM database_moves WHERE source = $1").bind(source.as_str());
-        if change.first(known).await?.is_none() {
+        if change.fetch_optional(known).await?.is_none() {
             for table in ["teams", "users", "api_keys", USAGE] {
-                if change.first(sql_of(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_some() {
-                    return Err(NotMoved::InUse { name: mover.to.name().to_owned(), table });
+                if change.fetch_optional(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_some()
+                {
+                    return Err(TransferError::InUse { name: mover.to.name().to_owned(), table });
                 }
             }
         }
         let begin = sql("INSERT INTO database_moves (source, began_at) VALUES ($1, $2) ON CONFLICT (source) \
                          DO UPDATE SET began_at = excluded.began_at, done_at = NULL");
         change.run(begin.bind(source.as_str()).bind(wall_us())).await?;
-        mover.sums_by_itself(&mut change, false).await?;
+        mover.set_totals_trigger(&mut change, false).await?;
         change.commit().await?;
         Ok(mover)
     }
@@ -174,8 +175,8 @@ impl Mover {
     /// Copies and verifies a snapshot of the source.
     ///
     /// # Errors
-    /// See [`NotMoved`].
-    pub async fn copy(&self, mut tell: impl FnMut(Progress) + Send) -> Result<Moved, NotMoved> {
+    /// See [`TransferError`].
+    pub async fn copy(&self, mut tell: impl FnMut(Progress) + Send) -> Result<CopySummary, TransferError> {
         let mut reading = self.from.begin_reading().await?;
         let at_us = wall_us();
         let mut rows = BTreeMap::new();
@@ -183,51 +184,51 @@ impl Mover {
         let of = rows[USAGE];
         let mut change = self.to.begin().await?;
         // These rows come first, because a trigger adds them to the totals, which are replaced below.
-        change.run(sql_of(format!("DELETE FROM {REJECTIONS}"))).await?;
-        let columns = self.common(&mut reading, &mut change, REJECTIONS).await?;
+        change.run(dynamic_sql(format!("DELETE FROM {REJECTIONS}"))).await?;
+        let columns = self.common_columns(&mut reading, &mut change, REJECTIONS).await?;
         copy_rows(&mut reading, &mut change, REJECTIONS, &columns, None).await?;
         rows.insert(REJECTIONS, verify_table(&mut reading, &mut change, REJECTIONS, &columns).await?);
         for table in TABLES.into_iter().rev() {
-            change.run(sql_of(format!("DELETE FROM {table}"))).await?;
+            change.run(dynamic_sql(format!("DELETE FROM {table}"))).await?;
         }
         for table in TABLES {
             tell(Progress { table, done: of, of });
-            let columns = self.common(&mut reading, &mut change, table).await?;
+            let columns = self.common_columns(&mut reading, &mut change, table).await?;
             copy_rows(&mut reading, &mut change, table, &columns, None).await?;
             rows.insert(table, verify_table(&mut reading, &mut change, table, &columns).await?);
         }
         tell(Progress { table: USAGE, done: of, of });
-        let columns = self.common(&mut reading, &mut change, USAGE).await?;
+        let columns = self.common_columns(&mut reading, &mut change, USAGE).await?;
         verify_table(&mut reading, &mut change, USAGE, &columns).await?;
-        let last = reading.first(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
-        let last = last.map_or(Ok(0), |row| row.whole("last"))?;
-        number_on(&mut change).await?;
-        self.sums_by_itself(&mut change, true).await?;
+        let last = reading.fetch_optional(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
+        let last = last.map_or(Ok(0), |row| row.unsigned("last"))?;
+        advance_sequences(&mut change).await?;
+        self.set_totals_trigger(&mut change, true).await?;
         let done = sql("UPDATE database_moves SET done_at = $2 WHERE source = $1");
         change.run(done.bind(id(&self.from).await?.as_str()).bind(wall_us())).await?;
         change.commit().await?;
-        Ok(Moved { rows, followed: Followed { last, seen: BTreeSet::new(), at_us } })
+        Ok(CopySummary { rows, followed: SyncCursor { last, seen: BTreeSet::new(), at_us } })
     }
 
     /// Applies the changes made since `followed`, and returns their number. Rows with a newer version in the
     /// destination are kept.
     ///
     /// # Errors
-    /// See [`NotMoved`].
-    pub async fn follow(&self, followed: &mut Followed) -> Result<usize, NotMoved> {
+    /// See [`TransferError`].
+    pub async fn sync_changes(&self, followed: &mut SyncCursor) -> Result<usize, TransferError> {
         let mut reading = self.from.begin_reading().await?;
         let at_us = wall_us();
         let new = sql("SELECT id, target_kind, target_id FROM audit_events WHERE id > $1 ORDER BY id")
-            .bind(followed.last.saturating_sub(LATE_MAX));
+            .bind(followed.last.saturating_sub(RESCAN_IDS));
         let mut events = Vec::new();
-        for row in reading.all(new).await? {
-            events.push((row.whole("id")?, row.text("target_kind")?, row.text("target_id")?));
+        for row in reading.fetch_all(new).await? {
+            events.push((row.unsigned("id")?, row.text("target_kind")?, row.text("target_id")?));
         }
         let is_first = followed.seen.is_empty();
         events.retain(|(id, ..)| if is_first { *id > followed.last } else { !followed.seen.contains(id) });
         let mut change = self.to.begin().await?;
         for (_, kind, target) in &events {
-            self.carry(&mut reading, &mut change, kind, target).await?;
+            self.sync_object(&mut reading, &mut change, kind, target).await?;
         }
         let first = events.first().map_or(0, |event| event.0);
         let last = events.last().map_or(0, |event| event.0);
@@ -236,14 +237,14 @@ impl Mover {
             self.add_rows(&mut reading, &mut change, "audit_events", &numbers).await?;
         }
         for table in ["responses", "idempotency", REJECTIONS] {
-            let since = format!("created_at >= {}", followed.at_us.saturating_sub(LATE_US));
+            let since = format!("created_at >= {}", followed.at_us.saturating_sub(RESCAN_US));
             self.add_rows(&mut reading, &mut change, table, &since).await?;
         }
         change.commit().await?;
         followed.seen.extend(events.iter().map(|(id, ..)| *id));
         followed.last = followed.last.max(last);
         followed.at_us = at_us;
-        let late = followed.last.saturating_sub(LATE_MAX);
+        let late = followed.last.saturating_sub(RESCAN_IDS);
         followed.seen = followed.seen.split_off(&late);
         // Events from before the first call are already in the destination.
         if is_first {
@@ -255,23 +256,23 @@ impl Mover {
     /// Copies usage records hour by hour, skipping hours that are already complete in the destination.
     async fn copy_usage(
         &self,
-        reading: &mut Change,
+        reading: &mut DbTransaction,
         tell: &mut (impl FnMut(Progress) + Send),
-    ) -> Result<u64, NotMoved> {
+    ) -> Result<u64, TransferError> {
         let hours = format!("SELECT started_at / {HOUR_US} AS hour, count(*) AS n FROM {USAGE} GROUP BY 1 ORDER BY 1");
         let counts = |rows: Vec<Row>| -> Result<BTreeMap<u64, u64>, sqlx::Error> {
-            rows.iter().map(|row| Ok((row.whole("hour")?, row.whole("n")?))).collect()
+            rows.iter().map(|row| Ok((row.unsigned("hour")?, row.unsigned("n")?))).collect()
         };
-        let there = counts(reading.all(sql_of(hours.clone())).await?)?;
-        let mut here = counts(self.to.all(sql_of(hours)).await?)?;
+        let there = counts(reading.fetch_all(dynamic_sql(hours.clone())).await?)?;
+        let mut here = counts(self.to.fetch_all(dynamic_sql(hours)).await?)?;
         let mut done = 0;
         let of = there.values().sum();
         for (hour, count) in there {
             if here.remove(&hour) != Some(count) {
                 let mut change = self.to.begin().await?;
                 let within = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
-                change.run(sql_of(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
-                let columns = self.common(reading, &mut change, USAGE).await?;
+                change.run(dynamic_sql(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
+                let columns = self.common_columns(reading, &mut change, USAGE).await?;
                 copy_rows(reading, &mut change, USAGE, &columns, Some(&within)).await?;
                 change.commit().await?;
             }
@@ -281,32 +282,38 @@ impl Mover {
         // Delete the hours that were removed from the source after an earlier attempt.
         for hour in here.into_keys() {
             let within = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
-            self.to.run(sql_of(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
+            self.to.run(dynamic_sql(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
         }
         Ok(of)
     }
 
     /// Copies the object that an audit event changed.
-    async fn carry(&self, from: &mut Change, to: &mut Change, kind: &str, target: &str) -> Result<(), NotMoved> {
+    async fn sync_object(
+        &self,
+        from: &mut DbTransaction,
+        to: &mut DbTransaction,
+        kind: &str,
+        target: &str,
+    ) -> Result<(), TransferError> {
         let mut bytes = [0; 16];
         let has_id = hex::decode_to_slice(target, &mut bytes).is_ok();
         match (kind, has_id) {
-            ("key", true) => self.carry_key(from, to, target).await,
-            ("user" | "team", true) => self.carry_owner(from, to, kind, target).await,
+            ("key", true) => self.sync_key(from, to, target).await,
+            ("user" | "team", true) => self.sync_owner(from, to, kind, target).await,
             ("price" | "profile" | "marketplace", _) => {
                 for table in ["prices", "limit_profiles", "marketplace_agreement"] {
-                    to.run(sql_of(format!("DELETE FROM {table}"))).await?;
+                    to.run(dynamic_sql(format!("DELETE FROM {table}"))).await?;
                     self.add_rows(from, to, table, "1 = 1").await?;
                 }
                 // Changing a profile also changes the limits of the keys, users and teams that use it.
                 let had = [("key", "api_keys"), ("user", "users"), ("team", "teams")];
                 for (kind, table) in had.into_iter().filter(|_| kind == "profile") {
-                    let query = sql_of(format!("SELECT id FROM {table} WHERE profile = $1")).bind(target);
-                    for row in from.all(query).await? {
+                    let query = dynamic_sql(format!("SELECT id FROM {table} WHERE profile = $1")).bind(target);
+                    for row in from.fetch_all(query).await? {
                         let id = hex::encode(row.bytes::<16>("id")?);
                         match kind {
-                            "key" => self.carry_key(from, to, &id).await?,
-                            kind => self.carry_owner(from, to, kind, &id).await?,
+                            "key" => self.sync_key(from, to, &id).await?,
+                            kind => self.sync_owner(from, to, kind, &id).await?,
                         }
                     }
                 }
@@ -324,12 +331,12 @@ impl Mover {
                 let Some((kind, id)) = target.split_once(':').filter(|(_, id)| is_id(id)) else { return Ok(()) };
                 let kind = if ["key", "user", "team"].contains(&kind) { kind } else { return Ok(()) };
                 match kind {
-                    "key" => self.carry_key(from, to, id).await?,
-                    kind => self.carry_owner(from, to, kind, id).await?,
+                    "key" => self.sync_key(from, to, id).await?,
+                    kind => self.sync_owner(from, to, kind, id).await?,
                 }
                 let [here, there] = [blob(to, id), blob(from, id)];
                 let which = |blob: &str| format!("scope_kind = '{kind}' AND scope_id = {blob}");
-                to.run(sql_of(format!("DELETE FROM extra_limits WHERE {}", which(&here)))).await?;
+                to.run(dynamic_sql(format!("DELETE FROM extra_limits WHERE {}", which(&here)))).await?;
                 self.add_rows(from, to, "extra_limits", &which(&there)).await
             }
             // All other events change only the ledger.
@@ -337,14 +344,14 @@ impl Mover {
         }
     }
 
-    async fn carry_key(&self, from: &mut Change, to: &mut Change, id: &str) -> Result<(), NotMoved> {
+    async fn sync_key(&self, from: &mut DbTransaction, to: &mut DbTransaction, id: &str) -> Result<(), TransferError> {
         let blob = blob(to, id);
         let version =
             "SELECT m.version, k.key_hash FROM api_keys AS k JOIN token_metadata AS m ON m.token_hash = k.key_hash";
-        let old = to.first(sql_of(format!("{version} WHERE k.id = {blob}"))).await?;
+        let old = to.fetch_optional(dynamic_sql(format!("{version} WHERE k.id = {blob}"))).await?;
         let blob_there = self::blob(from, id);
-        let new = from.first(sql_of(format!("{version} WHERE k.id = {blob_there}"))).await?;
-        let versions = [old.as_ref(), new.as_ref()].map(|row| row.map_or(Ok(0), |row| row.whole("version")));
+        let new = from.fetch_optional(dynamic_sql(format!("{version} WHERE k.id = {blob_there}"))).await?;
+        let versions = [old.as_ref(), new.as_ref()].map(|row| row.map_or(Ok(0), |row| row.unsigned("version")));
         let [old_version, new_version] = versions;
         if old_version? > new_version? {
             return Ok(());
@@ -353,34 +360,41 @@ impl Mover {
             let hash: [u8; 32] = old.bytes("key_hash")?;
             to.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash)).await?;
         }
-        self.set_rows(from, to, "api_keys", &format!("id = {blob_there}"), "id").await?;
+        self.upsert_rows(from, to, "api_keys", &format!("id = {blob_there}"), "id").await?;
         if let Some(new) = new {
             let hash = self::blob(from, &hex::encode(new.bytes::<32>("key_hash")?));
-            self.set_rows(from, to, "token_metadata", &format!("token_hash = {hash}"), "token_hash").await?;
+            self.upsert_rows(from, to, "token_metadata", &format!("token_hash = {hash}"), "token_hash").await?;
         }
-        to.run(sql_of(format!("DELETE FROM earlier_secrets WHERE key_id = {blob}"))).await?;
+        to.run(dynamic_sql(format!("DELETE FROM earlier_secrets WHERE key_id = {blob}"))).await?;
         self.add_rows(from, to, "earlier_secrets", &format!("key_id = {blob_there}")).await?;
         // Copy the key's pending ledger updates. They are idempotent, so duplicates are harmless.
         self.add_rows(from, to, "outbox", &format!("scope_id = {blob_there}")).await
     }
 
-    async fn carry_owner(&self, from: &mut Change, to: &mut Change, kind: &str, id: &str) -> Result<(), NotMoved> {
+    async fn sync_owner(
+        &self,
+        from: &mut DbTransaction,
+        to: &mut DbTransaction,
+        kind: &str,
+        id: &str,
+    ) -> Result<(), TransferError> {
         let table = if kind == "team" { "teams" } else { "users" };
         let here = blob(to, id);
         let there = blob(from, id);
         let mut versions = [0; 2];
         for (version, (change, blob)) in versions.iter_mut().zip([(&mut *to, &here), (&mut *from, &there)]) {
-            let row = change.first(sql_of(format!("SELECT version FROM {table} WHERE id = {blob}"))).await?;
-            *version = row.map_or(Ok(0), |row| row.whole("version"))?;
+            let row =
+                change.fetch_optional(dynamic_sql(format!("SELECT version FROM {table} WHERE id = {blob}"))).await?;
+            *version = row.map_or(Ok(0), |row| row.unsigned("version"))?;
         }
         if versions[0] > versions[1] {
             return Ok(());
         }
-        self.set_rows(from, to, table, &format!("id = {there}"), "id").await?;
+        self.upsert_rows(from, to, table, &format!("id = {there}"), "id").await?;
         let limits = |blob: &str| format!("scope_kind = '{kind}' AND scope_id = {blob}");
-        to.run(sql_of(format!("DELETE FROM tenant_limits WHERE {}", limits(&here)))).await?;
+        to.run(dynamic_sql(format!("DELETE FROM tenant_limits WHERE {}", limits(&here)))).await?;
         self.add_rows(from, to, "tenant_limits", &limits(&there)).await?;
-        to.run(sql_of(format!("DELETE FROM more_teams WHERE user_id = {here}"))).await?;
+        to.run(dynamic_sql(format!("DELETE FROM more_teams WHERE user_id = {here}"))).await?;
         self.add_rows(from, to, "more_teams", &format!("user_id = {there}")).await?;
         self.add_rows(from, to, "outbox", &format!("scope_id = {there}")).await
     }
@@ -388,25 +402,25 @@ impl Mover {
     /// Inserts the matching rows that the destination lacks.
     async fn add_rows(
         &self,
-        from: &mut Change,
-        to: &mut Change,
+        from: &mut DbTransaction,
+        to: &mut DbTransaction,
         table: &'static str,
         which: &str,
-    ) -> Result<(), NotMoved> {
-        let columns = self.common(from, to, table).await?;
+    ) -> Result<(), TransferError> {
+        let columns = self.common_columns(from, to, table).await?;
         self.write_rows(from, to, table, (&columns, which), "ON CONFLICT DO NOTHING").await
     }
 
     /// Inserts or updates the matching rows. `key` is the column that identifies a row.
-    async fn set_rows(
+    async fn upsert_rows(
         &self,
-        from: &mut Change,
-        to: &mut Change,
+        from: &mut DbTransaction,
+        to: &mut DbTransaction,
         table: &'static str,
         which: &str,
         key: &str,
-    ) -> Result<(), NotMoved> {
-        let columns = self.common(from, to, table).await?;
+    ) -> Result<(), TransferError> {
+        let columns = self.common_columns(from, to, table).await?;
         let others = columns.iter().filter(|column| column.name != key);
         let set: Vec<_> = others.map(|column| format!("{0} = excluded.{0}", column.name)).collect();
         let conflict = format!("ON CONFLICT ({key}) DO UPDATE SET {}", set.join(", "));
@@ -415,19 +429,19 @@ impl Mover {
 
     async fn write_rows(
         &self,
-        from: &mut Change,
-        to: &mut Change,
+        from: &mut DbTransaction,
+        to: &mut DbTransaction,
         table: &str,
         (columns, which): (&[Column], &str),
         conflict: &str,
-    ) -> Result<(), NotMoved> {
-        let rows = from.all(selected(table, columns, Some(which))).await?;
+    ) -> Result<(), TransferError> {
+        let rows = from.fetch_all(select_query(table, columns, Some(which))).await?;
         for some in rows.chunks(VALUES_MAX / columns.len()) {
             let mut values = Vec::with_capacity(some.len() * columns.len());
             for row in some {
                 values.extend(cells(row, columns)?);
             }
-            insert_or(to, table, columns, values, conflict).await?;
+            insert_on_conflict(to, table, columns, values, conflict).await?;
         }
         Ok(())
     }
@@ -435,7 +449,12 @@ impl Mover {
     /// Returns the columns that both databases have, sorted by name.
     ///
     /// Omits `summed`, with which SQLite marks usage records whose totals are copied with them.
-    async fn common(&self, from: &mut Change, to: &mut Change, table: &str) -> Result<Vec<Column>, NotMoved> {
+    async fn common_columns(
+        &self,
+        from: &mut DbTransaction,
+        to: &mut DbTransaction,
+        table: &str,
+    ) -> Result<Vec<Column>, TransferError> {
         let there = tables::columns(from, table).await?;
         let mut here = tables::columns(to, table).await?;
         here.retain(|column| there.iter().any(|other| other.name == column.name) && column.name != "summed");
@@ -445,10 +464,10 @@ impl Mover {
 
     /// Enables or disables the trigger that adds usage records to the destination's totals. It must be off while the
     /// totals are also being copied.
-    async fn sums_by_itself(&self, change: &mut Change, on: bool) -> Result<(), NotMoved> {
-        if let Change::Postgres(_) = change {
+    async fn set_totals_trigger(&self, change: &mut DbTransaction, on: bool) -> Result<(), TransferError> {
+        if let DbTransaction::Postgres(_) = change {
             let how = if on { "ENABLE" } else { "DISABLE" };
-            change.run(sql_of(format!("ALTER TABLE {USAGE} {how} TRIGGER usage_summed"))).await?;
+            change.run(dynamic_sql(format!("ALTER TABLE {USAGE} {how} TRIGGER usage_summed"))).await?;
         }
         Ok(())
     }
@@ -456,7 +475,7 @@ impl Mover {
 
 /// Returns the unique ID of a database.
 async fn id(database: &Database) -> Result<String, sqlx::Error> {
-    let row = database.first(sql("SELECT id FROM database_id")).await?;
+    let row = database.fetch_optional(sql("SELECT id FROM database_id")).await?;
     row.map_or(Err(sqlx::Error::RowNotFound), |row| row.text("id"))
 }
 
@@ -473,51 +492,51 @@ impl Database {
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
-    pub async fn is_being_filled(&self) -> Result<bool, sqlx::Error> {
-        let row = self.first(sql("SELECT source FROM database_moves WHERE done_at IS NULL")).await?;
+    pub async fn is_transfer_pending(&self) -> Result<bool, sqlx::Error> {
+        let row = self.fetch_optional(sql("SELECT source FROM database_moves WHERE done_at IS NULL")).await?;
         Ok(row.is_some())
     }
 }
 
 /// Formats an ID as a SQL blob literal. The ID must be hexadecimal, whatever the audit event contains.
-fn blob(of: &Change, id: &str) -> String {
+fn blob(of: &DbTransaction, id: &str) -> String {
     match of {
-        Change::Sqlite(_) => format!("x'{id}'"),
-        Change::Postgres(_) => format!("'\\x{id}'::bytea"),
+        DbTransaction::Sqlite(_) => format!("x'{id}'"),
+        DbTransaction::Postgres(_) => format!("'\\x{id}'::bytea"),
     }
 }
 
-fn selected(table: &str, columns: &[Column], which: Option<&str>) -> Query {
+fn select_query(table: &str, columns: &[Column], which: Option<&str>) -> Query {
     let which = which.map(|which| format!(" WHERE {which}")).unwrap_or_default();
-    sql_of(format!("SELECT {} FROM {table}{which}", tables::selection(columns)))
+    dynamic_sql(format!("SELECT {} FROM {table}{which}", tables::select_list(columns)))
 }
 
 /// Returns the values of a row in a form that both databases can store.
 fn cells(row: &Row, columns: &[Column]) -> Result<Vec<Value>, sqlx::Error> {
     let cell = |column: &Column| {
         Ok(match column.kind {
-            Kind::Whole => Value::Whole(row.optional_signed(&column.name)?),
-            Kind::Text => Value::from(row.optional_text(&column.name)?.as_deref()),
-            Kind::Bytes => Value::Bytes(row.optional_blob(&column.name)?),
+            ColumnType::Whole => Value::Whole(row.optional_signed(&column.name)?),
+            ColumnType::Text => Value::from(row.optional_text(&column.name)?.as_deref()),
+            ColumnType::Bytes => Value::Bytes(row.optional_blob(&column.name)?),
         })
     };
     columns.iter().map(cell).collect()
 }
 
 async fn copy_rows(
-    from: &mut Change,
-    to: &mut Change,
+    from: &mut DbTransaction,
+    to: &mut DbTransaction,
     table: &'static str,
     columns: &[Column],
     which: Option<&str>,
-) -> Result<(), NotMoved> {
+) -> Result<(), TransferError> {
     let mut written = columns.to_vec();
-    let marks = table == USAGE && matches!(to, Change::Sqlite(_));
+    let marks = table == USAGE && matches!(to, DbTransaction::Sqlite(_));
     if marks {
-        written.push(Column { name: "summed".to_owned(), kind: Kind::Whole });
+        written.push(Column { name: "summed".to_owned(), kind: ColumnType::Whole });
     }
     let (sender, mut receiver) = mpsc::channel(2);
-    let read = from.hand_on(selected(table, columns, which), VALUES_MAX / written.len(), sender);
+    let read = from.stream_rows(select_query(table, columns, which), VALUES_MAX / written.len(), sender);
     let write = async {
         while let Some(rows) = receiver.recv().await {
             let mut values = Vec::with_capacity(rows.len() * written.len());
@@ -525,7 +544,7 @@ async fn copy_rows(
                 values.extend(cells(row, columns)?);
                 values.extend(marks.then(|| Value::from(1u64)));
             }
-            insert_or(to, table, &written, values, "").await?;
+            insert_on_conflict(to, table, &written, values, "").await?;
         }
         Ok(())
     };
@@ -534,18 +553,18 @@ async fn copy_rows(
 }
 
 /// Advances the destination's ID sequences past the copied IDs and past the IDs that may still arrive.
-async fn number_on(change: &mut Change) -> Result<(), sqlx::Error> {
-    for table in NUMBERED {
+async fn advance_sequences(change: &mut DbTransaction) -> Result<(), sqlx::Error> {
+    for table in AUTO_ID_TABLES {
         match change {
-            Change::Sqlite(_) => {
+            DbTransaction::Sqlite(_) => {
                 let query = "UPDATE sqlite_sequence SET seq = seq + $2 WHERE name = $1";
-                change.run(sql(query).bind(table).bind(FREE_NUMBERS)).await?;
+                change.run(sql(query).bind(table).bind(RESERVED_IDS)).await?;
             }
-            Change::Postgres(_) => {
+            DbTransaction::Postgres(_) => {
                 let query = format!(
-                    "SELECT setval(pg_get_serial_sequence('{table}', 'id'), coalesce(max(id), 0) + {FREE_NUMBERS}) AS n FROM {table}"
+                    "SELECT setval(pg_get_serial_sequence('{table}', 'id'), coalesce(max(id), 0) + {RESERVED_IDS}) AS n FROM {table}"
                 );
-                change.all(sql_of(query)).await?;
+                change.fetch_all(dynamic_sql(query)).await?;
             }
         }
     }

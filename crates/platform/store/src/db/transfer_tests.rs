@@ -27,8 +27,8 @@ async fn usage(database: &Database, from: u64, rows: u64) {
 
 async fn sums(database: &Database) -> Vec<(u64, u64)> {
     let text = "SELECT utc_day, CAST(sum(calls) AS BIGINT) AS calls FROM usage_days GROUP BY 1 ORDER BY 1";
-    let rows = database.all(sql(text)).await.unwrap();
-    rows.iter().map(|row| (row.whole("utc_day").unwrap(), row.whole("calls").unwrap())).collect()
+    let rows = database.fetch_all(sql(text)).await.unwrap();
+    rows.iter().map(|row| (row.unsigned("utc_day").unwrap(), row.unsigned("calls").unwrap())).collect()
 }
 
 async fn reject(database: &Database) {
@@ -40,8 +40,8 @@ async fn reject(database: &Database) {
 }
 
 async fn rejected(database: &Database) -> u64 {
-    let rows = database.all(sql("SELECT rejected FROM usage_years")).await.unwrap();
-    rows.iter().map(|row| row.whole("rejected").unwrap()).sum()
+    let rows = database.fetch_all(sql("SELECT rejected FROM usage_years")).await.unwrap();
+    rows.iter().map(|row| row.unsigned("rejected").unwrap()).sum()
 }
 
 /// Moves from SQLite to PostgreSQL and back, with changes during each move.
@@ -62,11 +62,11 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
     let mut from = first.clone();
     for (round, url) in [server.create("second").unwrap(), file("third.db")].into_iter().enumerate() {
         let to = opened(&url).await;
-        let mover = Mover::begin(from.database().clone(), to.database().clone()).await.unwrap();
-        assert!(to.database().is_being_filled().await.unwrap(), "nobody is to use it yet");
+        let mover = DatabaseTransfer::start(from.database().clone(), to.database().clone()).await.unwrap();
+        assert!(to.database().is_transfer_pending().await.unwrap(), "nobody is to use it yet");
         let mut told = Vec::new();
         let mut moved = mover.copy(|progress| told.push(progress)).await.unwrap();
-        assert!(!to.database().is_being_filled().await.unwrap());
+        assert!(!to.database().is_transfer_pending().await.unwrap());
         assert_eq!((moved.rows["usage_entries"], moved.rows["users"]), (39, 1));
         assert_eq!(moved.rows["api_keys"], 1 + round as u64);
         assert!(told.iter().any(|progress| progress.done == 39 && progress.of == 39), "{told:?}");
@@ -79,17 +79,17 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         let change = KeyChange { limits, ..KeyChange::default() };
         let changed = from.update_key(&id, &change, &actor).await.unwrap();
         let (_, late) = from.create_key(&NewKey::named(&format!("late {round}")), None, &actor).await.unwrap();
-        let limits = Limits::default().with(QuotaWindow::Day.tokens(), 100);
+        let limits = Limits::default().with_quota(QuotaWindow::Day.tokens(), 100);
         let team = NewOwner { limits, ..NewOwner::named(ScopeKind::Team, &format!("team {round}")) };
         let team = from.create_owner(team, None, &actor).await.unwrap().scope;
         let quota = QuotaWindow::Day.tokens();
         let soon = base::clock::wall_us() + 60_000_000;
-        from.give_extra(team, quota, 50, soon, &actor).await.unwrap();
+        from.grant_increase(team, quota, 50, soon, &actor).await.unwrap();
         reject(from.database()).await;
-        assert_eq!(mover.follow(&mut moved.followed).await.unwrap(), 4);
-        assert_eq!(to.extras(team).await.unwrap(), from.extras(team).await.unwrap());
+        assert_eq!(mover.sync_changes(&mut moved.followed).await.unwrap(), 4);
+        assert_eq!(to.quota_increases(team).await.unwrap(), from.quota_increases(team).await.unwrap());
         assert_eq!(to.owner(ScopeKind::Team, &OwnerRef::Id(team.id)).await.unwrap().limits.quota(quota), 150);
-        assert_eq!(mover.follow(&mut moved.followed).await.unwrap(), 0);
+        assert_eq!(mover.sync_changes(&mut moved.followed).await.unwrap(), 0);
         assert_eq!(rejected(to.database()).await, 2 + round as u64, "each count arrives once");
         assert_eq!(to.key(&id).await.unwrap().limits, changed.limits);
         to.lookup(late.expose()).await.unwrap();
@@ -97,16 +97,17 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         to.update_key(&id, &KeyChange { tag: Some("new".into()), ..KeyChange::default() }, &actor).await.unwrap();
         to.update_key(&id, &KeyChange { tag: Some("newer".into()), ..KeyChange::default() }, &actor).await.unwrap();
         from.update_key(&id, &KeyChange { tag: Some("old".into()), ..KeyChange::default() }, &actor).await.unwrap();
-        assert_eq!(mover.follow(&mut moved.followed).await.unwrap(), 1);
+        assert_eq!(mover.sync_changes(&mut moved.followed).await.unwrap(), 1);
         assert_eq!(to.key(&id).await.unwrap().tag.as_deref(), Some("newer"));
         // The destination updates its totals automatically.
         usage(to.database(), 1_000, 1).await;
         assert_eq!(sums(to.database()).await.len(), sums(from.database()).await.len() + 1);
         to.database().run(sql("DELETE FROM usage_entries WHERE request_id = 'r1000'")).await.unwrap();
         to.database().run(sql("DELETE FROM usage_days WHERE utc_day = 4")).await.unwrap();
-        let again = Mover::begin(to.database().clone(), to.database().clone()).await.unwrap_err();
-        assert!(matches!(again, NotMoved::Same));
-        let in_use = Mover::begin(opened(&file("other.db")).await.database().clone(), to.database().clone()).await;
+        let again = DatabaseTransfer::start(to.database().clone(), to.database().clone()).await.unwrap_err();
+        assert!(matches!(again, TransferError::Same));
+        let in_use =
+            DatabaseTransfer::start(opened(&file("other.db")).await.database().clone(), to.database().clone()).await;
         assert!(in_use.unwrap_err().to_string().contains("already contains"));
         from = to;
     }
@@ -119,20 +120,20 @@ async fn an_interrupted_move_resumes_and_skips_no_table() {
     let from = opened(&format!("sqlite:{}", dir.path().join("first.db").display())).await;
     let to = opened(&server.create("second").unwrap()).await;
     usage(from.database(), 0, 30).await;
-    drop(Mover::begin(from.database().clone(), to.database().clone()).await.unwrap());
+    drop(DatabaseTransfer::start(from.database().clone(), to.database().clone()).await.unwrap());
     // Simulate an interrupted move that copied one hour completely and the next in part.
     usage(to.database(), 0, 15).await;
-    let mover = Mover::begin(from.database().clone(), to.database().clone()).await.unwrap();
+    let mover = DatabaseTransfer::start(from.database().clone(), to.database().clone()).await.unwrap();
     let moved = mover.copy(|_| ()).await.unwrap();
     assert_eq!(moved.rows[USAGE], 30);
     assert_eq!(sums(to.database()).await, sums(from.database()).await);
     // Triggers fill the monthly totals.
-    let months = to.database().all(sql("SELECT calls FROM usage_months")).await.unwrap();
-    assert_eq!(months.iter().map(|row| row.whole("calls").unwrap()).sum::<u64>(), 30);
+    let months = to.database().fetch_all(sql("SELECT calls FROM usage_months")).await.unwrap();
+    assert_eq!(months.iter().map(|row| row.unsigned("calls").unwrap()).sum::<u64>(), 30);
     let tables = sql(
         "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name NOT LIKE '\\_sqlx%' ESCAPE '\\'",
     );
-    for row in from.database().all(tables).await.unwrap() {
+    for row in from.database().fetch_all(tables).await.unwrap() {
         let name = row.text("name").unwrap();
         let is_own = ["roles", "database_id", "database_moves", "usage_months", "usage_years"].contains(&name.as_str());
         assert!(is_own || moved.rows.contains_key(name.as_str()), "{name} is not moved");

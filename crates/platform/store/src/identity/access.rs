@@ -111,9 +111,9 @@ impl Identity {
     /// # Errors
     /// See [`StoreError`].
     pub async fn unlink_user(&self, user: &Owner, actor: &Actor) -> Result<(), StoreError> {
-        let hashes = self.change(self.store().unlink(user, actor)).await?;
-        self.drop_everywhere(&hashes).await;
-        self.doubt(user.scope);
+        let hashes = self.write(self.store().unlink(user, actor)).await?;
+        self.evict_from_caches(&hashes).await;
+        self.mark_stale(user.scope);
         Ok(())
     }
 
@@ -122,6 +122,6 @@ impl Identity {
     /// # Errors
     /// See [`StoreError`].
     pub async fn cancel_device_logins(&self, user: [u8; 16], ends_at: u64) -> Result<Vec<KeyHash>, StoreError> {
-        self.change(self.store().cancel_device_logins(user, ends_at)).await
+        self.write(self.store().cancel_device_logins(user, ends_at)).await
     }
 }

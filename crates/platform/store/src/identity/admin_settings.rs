@@ -71,7 +71,7 @@ impl AdminSettings {
     /// Records limits. The prefix identifies a group of models, or is empty.
     pub(super) fn record_limits(&mut self, prefix: &str, new: &Limits, is_set: impl Fn(&str) -> bool) {
         for row in &LIMITS {
-            self.store(format!("{prefix}{}", row.name), row.of(new), is_set(row.name));
+            self.store(format!("{prefix}{}", row.name), row.get(new), is_set(row.name));
         }
     }
 
@@ -114,7 +114,7 @@ impl AdminSettings {
                 "tpm" => new.burst_tokens > old.burst_tokens && !has("burst_tokens"),
                 _ => false,
             };
-            let is_raised = self.is_exceeded(&format!("{prefix}{}", row.name), row.of(old), row.of(new));
+            let is_raised = self.is_exceeded(&format!("{prefix}{}", row.name), row.get(old), row.get(new));
             if is_raised || raises_burst || becomes_soft(row) {
                 return Err(set_by_admin(row.name));
             }
@@ -129,8 +129,8 @@ impl AdminSettings {
     /// Adds the limits that a recorded profile currently sets.
     pub(super) fn include_profile(&mut self, profile: &Limits) {
         if self.0.contains_key(PROFILE) {
-            let limits = LIMITS.iter().filter(|row| row.of(profile) > 0);
-            self.0.extend(limits.map(|row| (row.name.to_owned(), row.of(profile))));
+            let limits = LIMITS.iter().filter(|row| row.get(profile) > 0);
+            self.0.extend(limits.map(|row| (row.name.to_owned(), row.get(profile))));
         }
     }
 
@@ -155,7 +155,7 @@ mod tests {
     fn with(limits: &[(&str, u64)]) -> Restrictions {
         let mut change = LimitsChange::default();
         limits.iter().for_each(|&(name, value)| change.set(name, Some(value)));
-        Restrictions { limits: change.over(Limits::default()), ..Restrictions::default() }
+        Restrictions { limits: change.apply_to(Limits::default()), ..Restrictions::default() }
     }
 
     #[test]

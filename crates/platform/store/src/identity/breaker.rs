@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The interval between probes of a store that is down.
-const PROBE_EVERY: Duration = Duration::from_millis(200);
+const DOWN_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between probes of a store that is up.
-const WATCH_EVERY: Duration = Duration::from_secs(1);
+const UP_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that a probe can take when no request is waiting: 20 round trips at the largest supported distance (100 ms).
-const PROBE_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a connection is kept after its probe missed the deadline. A late response shows that the round trip has grown.
 const LATE_PROBE_MAX: Duration = Duration::from_secs(1);
 /// The round trips that are added to a store's minimum deadline. They cover jitter and, from 30 ms, a TCP retransmission.
@@ -26,10 +26,10 @@ const DEADLINE_ROUND_TRIPS: u32 = 8;
 /// The round trips that are added to the timeout of an operation: enough for a new connection and a transaction.
 const OPERATION_ROUND_TRIPS: u32 = 30;
 /// The interval at which a long-running operation requests a probe of the store.
-const DOUBT_EVERY: Duration = Duration::from_millis(50);
+const PROBE_REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum time that one query can take, plus an allowance for distance, while the store responds to other queries.
 /// The query's connection may be dead.
-const QUESTION_MAX: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of steps into which a deadline is divided.
 const STEPS: u32 = 5;
 /// The maximum number of steps that a deadline can take when this process's timers fire late.
@@ -76,7 +76,7 @@ pub(super) struct Breaker {
 
 /// The error for a store that did not respond or was not queried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Down {
+pub(super) struct StoreDown {
     /// Whether the query was sent to the store.
     pub(super) was_asked: bool,
 }
@@ -114,13 +114,13 @@ impl Breaker {
     }
 
     /// Runs a query on the store, unless the store is down.
-    pub(super) async fn ask<T, E: fmt::Display>(
+    pub(super) async fn query<T, E: fmt::Display>(
         &self,
         question: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, Down> {
+    ) -> Result<T, StoreDown> {
         let mut opened = pin!(self.opened.notified());
         if self.is_open() {
-            return Err(Down { was_asked: false });
+            return Err(StoreDown { was_asked: false });
         }
         tokio::select! {
             biased;
@@ -132,10 +132,10 @@ impl Breaker {
                 Err(error) => self.trip(&error),
             },
             () = &mut opened => {}
-            () = self.silence(true) => self.trip(&format_args!("no response within {:?}", self.deadline())),
-            () = steps(self.allow_for_distance(QUESTION_MAX.max(2 * self.deadline_min)), 4 * STEPS) => {}
+            () = self.wait_for_stall(true) => self.trip(&format_args!("no response within {:?}", self.deadline())),
+            () = sleep_in_steps(self.allow_for_distance(QUERY_TIMEOUT.max(2 * self.deadline_min)), 4 * STEPS) => {}
         }
-        Err(Down { was_asked: true })
+        Err(StoreDown { was_asked: true })
     }
 
     /// Completes when the store has not responded for a whole deadline. Requests a probe in the meantime if
@@ -143,7 +143,7 @@ impl Breaker {
     ///
     /// Steps in which this process itself was late do not count against the store, up to `LATE_STEPS_MAX` steps in
     /// total.
-    async fn silence(&self, is_doubted: bool) {
+    async fn wait_for_stall(&self, is_doubted: bool) {
         let step = self.deadline() / STEPS;
         let in_time_us = u64::try_from((2 * step + GRACE).as_micros()).unwrap_or(u64::MAX);
         let mut answered = self.answered.load(Ordering::Relaxed);
@@ -179,23 +179,23 @@ impl Breaker {
     pub(super) fn while_up<'a, T: Send + 'a>(
         &'a self,
         work: impl Future<Output = T> + Send + 'a,
-    ) -> BoxFuture<'a, Result<T, Down>> {
+    ) -> BoxFuture<'a, Result<T, StoreDown>> {
         // Boxing compiles the wait loop once per result type instead of once per future type.
         self.wait_for(Box::pin(work))
     }
 
-    fn wait_for<'a, T: Send + 'a>(&'a self, mut work: BoxFuture<'a, T>) -> BoxFuture<'a, Result<T, Down>> {
+    fn wait_for<'a, T: Send + 'a>(&'a self, mut work: BoxFuture<'a, T>) -> BoxFuture<'a, Result<T, StoreDown>> {
         Box::pin(async move {
             let mut opened = pin!(self.opened.notified());
             if self.is_open() {
-                return Err(Down { was_asked: false });
+                return Err(StoreDown { was_asked: false });
             }
             loop {
                 tokio::select! {
                     biased;
                     done = &mut work => return Ok(done),
-                    () = &mut opened => return Err(Down { was_asked: true }),
-                    () = tokio::time::sleep(DOUBT_EVERY) => self.doubted.notify_one(),
+                    () = &mut opened => return Err(StoreDown { was_asked: true }),
+                    () = tokio::time::sleep(PROBE_REQUEST_INTERVAL) => self.doubted.notify_one(),
                 }
             }
         })
@@ -243,13 +243,13 @@ impl Breaker {
     /// probe's connection counts as dead.
     async fn ping_timeout(&self, is_doubted: bool) {
         if self.is_open() {
-            return tokio::time::sleep(PROBE_MAX).await;
+            return tokio::time::sleep(PROBE_TIMEOUT).await;
         }
         if !is_doubted {
             // The deadline starts in either case.
-            let _ = tokio::time::timeout(PROBE_MAX, self.doubted.notified()).await;
+            let _ = tokio::time::timeout(PROBE_TIMEOUT, self.doubted.notified()).await;
         }
-        self.silence(false).await;
+        self.wait_for_stall(false).await;
         self.trip(&NO_RESPONSE);
         tokio::time::sleep(LATE_PROBE_MAX).await;
     }
@@ -262,19 +262,19 @@ impl Breaker {
             self.probe(store, is_doubted).await;
             self.probed.notify_one();
             reporter.report(&if self.is_open() { Err("the key store is unavailable") } else { Ok(()) });
-            let pause = if self.is_open() { PROBE_EVERY } else { WATCH_EVERY };
+            let pause = if self.is_open() { DOWN_PROBE_INTERVAL } else { UP_PROBE_INTERVAL };
             is_doubted = tokio::time::timeout(pause, self.doubted.notified()).await.is_ok();
         }
     }
 
     /// Waits briefly for the first probe of [`Breaker::watch`]. A slower probe continues in the background.
     pub(super) async fn first_probe(&self) {
-        let _ = tokio::time::timeout(PROBE_MAX, self.probed.notified()).await;
+        let _ = tokio::time::timeout(PROBE_TIMEOUT, self.probed.notified()).await;
     }
 }
 
 /// Sleeps in several steps, so that the sleep is extended when this process's timers fire late.
-pub(super) async fn steps(time: Duration, steps: u32) {
+pub(super) async fn sleep_in_steps(time: Duration, steps: u32) {
     for _ in 0..steps {
         tokio::time::sleep(time / steps).await;
     }
@@ -327,16 +327,16 @@ mod tests {
     async fn a_store_that_fails_or_hangs_is_not_queried_again_until_a_probe_succeeds() {
         let breaker = Breaker::new("test", Duration::from_millis(50));
         let store = FakeStore::default();
-        assert_eq!(breaker.ask(async { OK }).await, Err(Down { was_asked: false }));
+        assert_eq!(breaker.query(async { OK }).await, Err(StoreDown { was_asked: false }));
         breaker.probe(&store, false).await;
-        assert_eq!(breaker.ask(async { OK }).await, Ok(1));
-        assert_eq!(breaker.ask(async { Err::<u8, _>("broken") }).await, Err(Down { was_asked: true }));
-        assert_eq!(breaker.ask(async { OK }).await, Err(Down { was_asked: false }));
+        assert_eq!(breaker.query(async { OK }).await, Ok(1));
+        assert_eq!(breaker.query(async { Err::<u8, _>("broken") }).await, Err(StoreDown { was_asked: true }));
+        assert_eq!(breaker.query(async { OK }).await, Err(StoreDown { was_asked: false }));
         breaker.probe(&FakeStore { refuses: true.into(), ..FakeStore::default() }, false).await;
         assert!(breaker.is_open());
         breaker.probe(&store, false).await;
-        let hanging = breaker.ask(std::future::pending::<Result<u8, &str>>());
-        assert_eq!(hanging.await, Err(Down { was_asked: true }));
+        let hanging = breaker.query(std::future::pending::<Result<u8, &str>>());
+        assert_eq!(hanging.await, Err(StoreDown { was_asked: true }));
         assert!(breaker.is_open());
     }
 
@@ -352,7 +352,7 @@ mod tests {
         };
         tokio::select! {
             () = watch(&breaker, &store) => {}
-            response = breaker.ask(slow) => assert_eq!(response, Ok(1)),
+            response = breaker.query(slow) => assert_eq!(response, Ok(1)),
         }
         assert!(!breaker.is_open());
     }
@@ -361,16 +361,16 @@ mod tests {
     async fn long_work_continues_until_the_store_stops_responding() {
         let breaker = Breaker::new("test", Duration::from_millis(50));
         let store = FakeStore::default();
-        assert_eq!(breaker.while_up(async { 1 }).await, Err(Down { was_asked: false }));
+        assert_eq!(breaker.while_up(async { 1 }).await, Err(StoreDown { was_asked: false }));
         breaker.probe(&store, false).await;
         let long = async {
-            sleep(4 * DOUBT_EVERY).await;
+            sleep(4 * PROBE_REQUEST_INTERVAL).await;
             store.hangs.store(true, Ordering::Relaxed);
             std::future::pending::<()>().await;
         };
         tokio::select! {
             () = watch(&breaker, &store) => {}
-            done = breaker.while_up(long) => assert_eq!(done, Err(Down { was_asked: true })),
+            done = breaker.while_up(long) => assert_eq!(done, Err(StoreDown { was_asked: true })),
         }
         assert!(store.hangs.load(Ordering::Relaxed), "the work was canceled while the store responded");
     }

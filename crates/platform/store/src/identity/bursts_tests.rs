@@ -55,7 +55,7 @@ async fn concurrent_key_lookups_are_batched() {
     let identity = Identity::start(options.clone()).await.unwrap();
     fill(&postgres, "burst");
     assert_eq!(all_at_once(&identity).await, KEYS);
-    let batches = query_plans::asked("WHERE key_hash IN");
+    let batches = query_plans::count_matching("WHERE key_hash IN");
     assert!((1..=KEYS / lookup_coalescing::BATCH_MAX + 5).contains(&batches), "{batches} questions");
     let counts = identity.counts();
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);

@@ -13,8 +13,8 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-const REFUSED_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
-const REFUSED_FOR_US: u64 = 1_000_000;
+const REJECTED_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
+const REJECTION_TTL_US: u64 = 1_000_000;
 
 /// The in-memory key cache. All methods are short and never wait for a store.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) struct Cache {
 #[derive(Debug)]
 struct State {
     known: LruCache<KeyHash, CachedKey>,
-    refused: LruCache<KeyHash, RefusedKey>,
+    refused: LruCache<KeyHash, RejectedKey>,
     flights: HashMap<KeyHash, Arc<OnceCell<Lookup>>>,
     forgotten: u64,
 }
@@ -39,7 +39,7 @@ struct CachedKey {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct RefusedKey {
+struct RejectedKey {
     why: LookupError,
     until_boot_us: u64,
 }
@@ -54,14 +54,14 @@ pub(super) enum CacheVerdict {
 
 /// The invalidation count at the time when a store query started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Since(u64);
+pub(super) struct CacheEpoch(u64);
 
 impl Cache {
     /// Creates a cache that holds up to `keys_max` callers, with a minimum capacity of one.
     pub(super) fn new(keys_max: usize) -> Self {
         // Start unbounded and then resize, so that memory is allocated on demand instead of for the full capacity.
         let mut known = LruCache::unbounded();
-        let refused = LruCache::new(REFUSED_MAX);
+        let refused = LruCache::new(REJECTED_MAX);
         known.resize(NonZeroUsize::new(keys_max).unwrap_or(NonZeroUsize::MIN));
         Self { state: Mutex::new(State { known, refused, flights: HashMap::new(), forgotten: 0 }) }
     }
@@ -71,7 +71,7 @@ impl Cache {
         let now = base::clock::boot_us();
         let mut state = self.state.lock();
         match state.known.get(key) {
-            Some(known) if now < known.fresh_until_boot_us => return Some(in_force(Arc::clone(&known.caller))),
+            Some(known) if now < known.fresh_until_boot_us => return Some(check_expiry(Arc::clone(&known.caller))),
             Some(_) => return None,
             None => {}
         }
@@ -84,32 +84,32 @@ impl Cache {
     }
 
     /// Returns a cached caller even if it is stale, and marks it as fresh for a short time.
-    pub(super) fn extend_stale(&self, key: &KeyHash, since: Since) -> Option<Arc<Caller>> {
+    pub(super) fn extend_stale(&self, key: &KeyHash, since: CacheEpoch) -> Option<Arc<Caller>> {
         let mut state = self.state.lock();
-        if Since(state.forgotten) != since {
+        if CacheEpoch(state.forgotten) != since {
             return None;
         }
         let known = state.known.get_mut(key)?;
-        known.fresh_until_boot_us = base::clock::boot_us() + REFUSED_FOR_US;
+        known.fresh_until_boot_us = base::clock::boot_us() + REJECTION_TTL_US;
         Some(Arc::clone(&known.caller))
     }
 
     /// Joins the in-flight query for a key, or registers a new query.
-    pub(super) fn join(&self, key: KeyHash) -> Flight<'_> {
+    pub(super) fn join(&self, key: KeyHash) -> SingleFlight<'_> {
         let cell = Arc::clone(self.state.lock().flights.entry(key).or_default());
-        Flight { cache: self, key, cell }
+        SingleFlight { cache: self, key, cell }
     }
 
     /// Returns the current invalidation count. Call this before querying a store.
-    pub(super) fn since(&self) -> Since {
-        Since(self.state.lock().forgotten)
+    pub(super) fn epoch(&self) -> CacheEpoch {
+        CacheEpoch(self.state.lock().forgotten)
     }
 
     /// Caches a store's result. Returns false if a key was invalidated in the meantime, in which case the query must be
     /// repeated. `StoresDown` errors are not cached.
-    pub(super) fn remember(&self, key: KeyHash, since: Since, answer: &Lookup, fresh_us: u64) -> bool {
+    pub(super) fn insert(&self, key: KeyHash, since: CacheEpoch, answer: &Lookup, fresh_us: u64) -> bool {
         let mut state = self.state.lock();
-        if Since(state.forgotten) != since {
+        if CacheEpoch(state.forgotten) != since {
             return false;
         }
         match answer {
@@ -121,14 +121,14 @@ impl Cache {
             Err(LookupError::StoresDown) => {}
             Err(why) => {
                 state.known.pop(&key);
-                let until_boot_us = base::clock::boot_us() + REFUSED_FOR_US;
-                state.refused.put(key, RefusedKey { why: *why, until_boot_us });
+                let until_boot_us = base::clock::boot_us() + REJECTION_TTL_US;
+                state.refused.put(key, RejectedKey { why: *why, until_boot_us });
             }
         }
         true
     }
 
-    pub(super) fn forget(&self, key: &KeyHash) {
+    pub(super) fn evict(&self, key: &KeyHash) {
         let mut state = self.state.lock();
         state.forgotten += 1;
         state.known.pop(key);
@@ -137,7 +137,7 @@ impl Cache {
     }
 
     /// Evicts the callers that `judge` reports as gone, and forces a reload of the callers that it reports as stale.
-    pub(super) fn sift(&self, judge: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
+    pub(super) fn invalidate_with(&self, judge: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
         let mut state = self.state.lock();
         state.forgotten += 1;
         let mut gone = Vec::new();
@@ -167,20 +167,20 @@ impl Cache {
 }
 
 /// One participant in a shared query for a key. If it is dropped during the query, another participant takes over.
-pub(super) struct Flight<'a> {
+pub(super) struct SingleFlight<'a> {
     cache: &'a Cache,
     key: KeyHash,
     cell: Arc<OnceCell<Lookup>>,
 }
 
-impl Flight<'_> {
+impl SingleFlight<'_> {
     /// Runs the query, or waits for the result if another participant is already running it.
-    pub(super) async fn answer(&self, ask: impl Future<Output = Lookup>) -> Lookup {
+    pub(super) async fn run_or_wait(&self, ask: impl Future<Output = Lookup>) -> Lookup {
         self.cell.get_or_init(|| ask).await.clone()
     }
 }
 
-impl Drop for Flight<'_> {
+impl Drop for SingleFlight<'_> {
     fn drop(&mut self) {
         let mut state = self.cache.state.lock();
         // Take and drop the cell under the lock. If two participants leave concurrently, the second then sees that it
@@ -198,9 +198,9 @@ impl Drop for Flight<'_> {
 }
 
 /// Returns the caller, or an error if its key has expired.
-pub(super) fn in_force(caller: Arc<Caller>) -> Lookup {
+pub(super) fn check_expiry(caller: Arc<Caller>) -> Lookup {
     match caller.expires_at {
-        Some(at) if at <= base::clock::agreed_us() => Err(LookupError::Expired),
+        Some(at) if at <= base::clock::cluster_wall_us() => Err(LookupError::Expired),
         _ => Ok(caller),
     }
 }

@@ -37,45 +37,45 @@ const KEY: KeyHash = KeyHash([7; 32]);
 fn a_cached_key_is_found_until_it_is_invalidated_or_expires() {
     let cache = Cache::new(100);
     assert!(cache.get(&KEY).is_none());
-    assert!(cache.remember(KEY, cache.since(), &Ok(caller(None)), LONG));
+    assert!(cache.insert(KEY, cache.epoch(), &Ok(caller(None)), LONG));
     assert!(cache.get(&KEY).unwrap().is_ok());
-    cache.forget(&KEY);
+    cache.evict(&KEY);
     assert!(cache.get(&KEY).is_none());
-    assert!(cache.remember(KEY, cache.since(), &Ok(caller(Some(1))), LONG));
+    assert!(cache.insert(KEY, cache.epoch(), &Ok(caller(Some(1))), LONG));
     assert_eq!(cache.get(&KEY).unwrap().unwrap_err(), LookupError::Expired);
 }
 
 #[test]
 fn a_stale_key_is_refetched_and_still_served_if_no_store_responds() {
     let cache = Cache::new(100);
-    assert!(cache.remember(KEY, cache.since(), &Ok(caller(None)), 0));
+    assert!(cache.insert(KEY, cache.epoch(), &Ok(caller(None)), 0));
     assert!(cache.get(&KEY).is_none());
-    assert!(cache.extend_stale(&KEY, cache.since()).is_some());
+    assert!(cache.extend_stale(&KEY, cache.epoch()).is_some());
     assert!(cache.get(&KEY).unwrap().is_ok());
-    let since = cache.since();
-    cache.sift(|_, _| CacheVerdict::Stale);
+    let since = cache.epoch();
+    cache.invalidate_with(|_, _| CacheVerdict::Stale);
     assert!(cache.get(&KEY).is_none() && cache.extend_stale(&KEY, since).is_none());
-    cache.sift(|_, _| CacheVerdict::Gone);
-    assert!(cache.extend_stale(&KEY, cache.since()).is_none());
+    cache.invalidate_with(|_, _| CacheVerdict::Gone);
+    assert!(cache.extend_stale(&KEY, cache.epoch()).is_none());
 }
 
 #[test]
 fn a_result_from_before_a_revocation_is_not_cached() {
     let cache = Cache::new(100);
-    let since = cache.since();
-    cache.forget(&KEY);
-    assert!(!cache.remember(KEY, since, &Ok(caller(None)), LONG));
+    let since = cache.epoch();
+    cache.evict(&KEY);
+    assert!(!cache.insert(KEY, since, &Ok(caller(None)), LONG));
     assert!(cache.get(&KEY).is_none());
 }
 
 #[test]
 fn a_rejection_is_cached_but_a_store_outage_is_not() {
     let cache = Cache::new(100);
-    assert!(cache.remember(KEY, cache.since(), &Err(LookupError::StoresDown), LONG));
+    assert!(cache.insert(KEY, cache.epoch(), &Err(LookupError::StoresDown), LONG));
     assert!(cache.get(&KEY).is_none());
-    assert!(cache.remember(KEY, cache.since(), &Err(LookupError::Unknown), LONG));
+    assert!(cache.insert(KEY, cache.epoch(), &Err(LookupError::Unknown), LONG));
     assert_eq!(cache.get(&KEY).unwrap().unwrap_err(), LookupError::Unknown);
-    let past = RefusedKey { why: LookupError::Unknown, until_boot_us: base::clock::boot_us() };
+    let past = RejectedKey { why: LookupError::Unknown, until_boot_us: base::clock::boot_us() };
     cache.state.lock().refused.put(KEY, past);
     assert!(cache.get(&KEY).is_none());
 }
@@ -83,14 +83,14 @@ fn a_rejection_is_cached_but_a_store_outage_is_not() {
 #[test]
 fn rejections_do_not_evict_valid_keys_and_both_are_bounded() {
     let cache = Cache::new(100);
-    assert!(cache.remember(KEY, cache.since(), &Ok(caller(None)), LONG));
+    assert!(cache.insert(KEY, cache.epoch(), &Ok(caller(None)), LONG));
     for n in 0..20_000u32 {
         let mut other = [0u8; 32];
         other[..4].copy_from_slice(&n.to_le_bytes());
-        assert!(cache.remember(KeyHash(other), cache.since(), &Err(LookupError::Unknown), LONG));
+        assert!(cache.insert(KeyHash(other), cache.epoch(), &Err(LookupError::Unknown), LONG));
     }
     assert!(cache.get(&KEY).unwrap().is_ok());
-    assert_eq!((cache.len(), cache.state.lock().refused.len()), (1, REFUSED_MAX.get()));
+    assert_eq!((cache.len(), cache.state.lock().refused.len()), (1, REJECTED_MAX.get()));
 }
 
 #[tokio::test]
@@ -107,7 +107,7 @@ async fn concurrent_lookups_share_one_query() {
                     tokio::task::yield_now().await;
                     Ok(caller(None))
                 };
-                cache.join(KEY).answer(ask).await
+                cache.join(KEY).run_or_wait(ask).await
             })
         })
         .collect();
@@ -123,10 +123,10 @@ async fn a_cancelled_lookup_leaves_the_query_to_the_others_and_leaks_nothing() {
     let cache = Cache::new(100);
     let first = cache.join(KEY);
     let second = cache.join(KEY);
-    let hanging = first.answer(std::future::pending());
+    let hanging = first.run_or_wait(std::future::pending());
     assert!(tokio::time::timeout(std::time::Duration::ZERO, hanging).await.is_err());
     drop(first);
-    assert!(second.answer(async { Ok(caller(None)) }).await.is_ok());
+    assert!(second.run_or_wait(async { Ok(caller(None)) }).await.is_ok());
     drop(second);
     assert!(cache.state.lock().flights.is_empty());
     drop(cache.join(KEY));
@@ -137,8 +137,8 @@ async fn a_cancelled_lookup_leaves_the_query_to_the_others_and_leaks_nothing() {
 async fn a_lookup_after_a_revocation_does_not_join_an_earlier_query() {
     let cache = Cache::new(100);
     let before = cache.join(KEY);
-    cache.forget(&KEY);
+    cache.evict(&KEY);
     let after = cache.join(KEY);
-    assert!(before.answer(async { Ok(caller(None)) }).await.is_ok());
-    assert_eq!(after.answer(async { Err(LookupError::Revoked) }).await.unwrap_err(), LookupError::Revoked);
+    assert!(before.run_or_wait(async { Ok(caller(None)) }).await.is_ok());
+    assert_eq!(after.run_or_wait(async { Err(LookupError::Revoked) }).await.unwrap_err(), LookupError::Revoked);
 }

@@ -80,14 +80,14 @@ impl Caller {
     }
 
     /// Returns the caller's per-model quotas.
-    pub fn tenants_of_models(&self) -> impl Iterator<Item = &TenantLimits> {
+    pub fn model_tenants(&self) -> impl Iterator<Item = &TenantLimits> {
         self.details.of_models.iter().map(|(_, limits)| limits)
     }
 
     /// Returns whether a budget applies to any of the caller's requests.
     pub fn has_budget(&self) -> bool {
-        let mut quotas = self.tenants.iter().chain(self.tenants_of_models()).flat_map(|tenant| tenant.quotas.iter());
-        quotas.any(|(kind, _)| kind.is_money()) || self.session.is_some_and(|terms| terms.cost_nano_usd.is_some())
+        let mut quotas = self.tenants.iter().chain(self.model_tenants()).flat_map(|tenant| tenant.quotas.iter());
+        quotas.any(|(kind, _)| kind.is_budget()) || self.session.is_some_and(|terms| terms.cost_nano_usd.is_some())
     }
 
     /// Returns the regions in which the caller's requests must stay, if its team is restricted.
@@ -102,7 +102,7 @@ impl Caller {
 
     /// Returns the source of the end-user identity in the caller's requests, if the key has one. The source is a header
     /// name, or `user` for the body field.
-    pub fn people_by(&self) -> Option<&str> {
+    pub fn end_user_source(&self) -> Option<&str> {
         Some(&self.details.record.as_ref()?.people.as_ref()?.by)
     }
 }

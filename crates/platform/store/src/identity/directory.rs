@@ -2,12 +2,12 @@
 //!
 //! A revocation is written to the ledger first and then to the database. See [`Identity::revoke_key`].
 
-use super::breaker::Down;
-use super::report_queue::Size;
-use super::store::{DayUse, ListPage, OutboxRow, OutsideChange, Store};
+use super::breaker::StoreDown;
+use super::report_queue::ReportSize;
+use super::store::{DailyUsage, ExternalChange, ListPage, OutboxRow, Store};
 use super::{
-    Actor, AuditEvent, Database, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Once, Owner, OwnerChange,
-    OwnerRef, Secret, StoreError, StoredPrice,
+    Actor, AuditEvent, Database, IdempotentRequest, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Owner,
+    OwnerChange, OwnerRef, Secret, StoreError, StoredPrice,
 };
 use crate::db::Lane;
 use crate::identity::Caller;
@@ -20,9 +20,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The retry interval for a revocation or an audit event that could not be written to the database.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum time that a change waits for its audit record. The measured distance to the database is added.
-const NOTED_WITHIN: Duration = Duration::from_millis(250);
+const AUDIT_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Identity {
     /// Creates a key and returns it with its secret. The secret cannot be retrieved later.
@@ -32,18 +32,18 @@ impl Identity {
     pub fn create_key<'a>(
         &'a self,
         new: &'a NewKey,
-        once: Option<&'a Once>,
+        once: Option<&'a IdempotentRequest>,
         actor: &'a Actor,
     ) -> BoxFuture<'a, Result<(Key, Secret), StoreError>> {
-        Box::pin(async move { self.change(self.store().create(new, once, actor)).await })
+        Box::pin(async move { self.write(self.store().create(new, once, actor)).await })
     }
 
     /// Returns the ID of the object that an idempotent request has already created, if any.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn done(&self, once: &Once) -> Result<Option<String>, StoreError> {
-        self.read(self.store().done(once)).await
+    pub async fn find_completed(&self, once: &IdempotentRequest) -> Result<Option<String>, StoreError> {
+        self.read(self.store().find_completed(once)).await
     }
 
     /// Claims an idempotent request whose effect is outside the database. Returns true if the request has already been
@@ -51,18 +51,18 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn claim(&self, once: &Once) -> Result<bool, StoreError> {
-        self.change(self.store().claim(once)).await
+    pub async fn claim(&self, once: &IdempotentRequest) -> Result<bool, StoreError> {
+        self.write(self.store().claim(once)).await
     }
 
     /// Marks a claimed request as completed.
-    pub async fn confirm(&self, once: &Once) -> Result<(), StoreError> {
-        self.change(self.store().confirm(once)).await
+    pub async fn confirm(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
+        self.write(self.store().confirm(once)).await
     }
 
     /// Releases the claim on a request that had no effect.
-    pub async fn unclaim(&self, once: &Once) -> Result<(), StoreError> {
-        self.change(self.store().unclaim(once)).await
+    pub async fn unclaim(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
+        self.write(self.store().unclaim(once)).await
     }
 
     /// Returns one page of at most [`super::PAGE`] keys, in creation order.
@@ -71,7 +71,7 @@ impl Identity {
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn list_keys(&self, with_revoked: bool, page: ListPage) -> Result<Vec<Key>, StoreError> {
         let list = move |database| async move { Store::new(database).list(with_revoked, &page).await };
-        self.report(Size::Page, list).await
+        self.report(ReportSize::Page, list).await
     }
 
     /// Returns the specified key.
@@ -87,8 +87,8 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn update_key(&self, which: &KeyRef, change: &KeyChange, actor: &Actor) -> Result<Key, StoreError> {
-        let (key, hashes) = self.change(self.store().update(which, change, actor)).await?;
-        self.drop_everywhere(&hashes).await;
+        let (key, hashes) = self.write(self.store().update(which, change, actor)).await?;
+        self.evict_from_caches(&hashes).await;
         Ok(key)
     }
 
@@ -100,11 +100,11 @@ impl Identity {
         &self,
         which: &KeyRef,
         until_wall_us: u64,
-        once: Option<&Once>,
+        once: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<(Key, Secret), StoreError> {
-        let (key, secret, hashes) = self.change(self.store().rotate(which, until_wall_us, once, actor)).await?;
-        self.drop_everywhere(&hashes).await;
+        let (key, secret, hashes) = self.write(self.store().rotate(which, until_wall_us, once, actor)).await?;
+        self.evict_from_caches(&hashes).await;
         Ok((key, secret))
     }
 
@@ -126,8 +126,8 @@ impl Identity {
     pub fn revoke_key<'a>(&'a self, which: &'a KeyRef, actor: &'a Actor) -> BoxFuture<'a, Result<Key, StoreError>> {
         Box::pin(async move {
             let (key, hashes) = self.read(self.store().secrets(which)).await?;
-            let key = self.change(self.store().revoke(key.caller.key_id, actor)).await?;
-            self.drop_everywhere(&hashes).await;
+            let key = self.write(self.store().revoke(key.caller.key_id, actor)).await?;
+            self.evict_from_caches(&hashes).await;
             Ok(key)
         })
     }
@@ -159,22 +159,32 @@ impl Identity {
     /// Writes a revocation that the ledger already has to the database, as soon as the database responds.
     pub fn revoke_later(&self, id: [u8; 16], actor: Actor) {
         let job = Job::new("pending-revocations").uses_database();
-        self.jobs().schedule(job, Schedule::until_success(AGAIN), (self.clone(), actor), move |(identity, actor)| {
-            Box::pin(async move {
-                match identity.revoke_key(&KeyRef::Id(id), actor).await {
-                    Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
-                    Err(error) => Err(error.into()),
-                }
-            })
-        });
+        self.jobs().schedule(
+            job,
+            Schedule::until_success(RETRY_INTERVAL),
+            (self.clone(), actor),
+            move |(identity, actor)| {
+                Box::pin(async move {
+                    match identity.revoke_key(&KeyRef::Id(id), actor).await {
+                        Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
+                        Err(error) => Err(error.into()),
+                    }
+                })
+            },
+        );
     }
 
     /// Creates a user or a team.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn create_owner(&self, new: NewOwner, once: Option<&Once>, actor: &Actor) -> Result<Owner, StoreError> {
-        self.change(self.store().create_owner(new, once, actor)).await
+    pub async fn create_owner(
+        &self,
+        new: NewOwner,
+        once: Option<&IdempotentRequest>,
+        actor: &Actor,
+    ) -> Result<Owner, StoreError> {
+        self.write(self.store().create_owner(new, once, actor)).await
     }
 
     /// Creates all of these users if `is_meant` is set and none of them is rejected. Returns the errors of the rejected
@@ -188,7 +198,7 @@ impl Identity {
         is_meant: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
-        self.change(self.store().create_users(new, is_meant, actor)).await
+        self.write(self.store().create_users(new, is_meant, actor)).await
     }
 
     /// Returns the names of these keys, users and teams. Omits unnamed scopes, and returns an empty map if the database
@@ -201,7 +211,7 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn names_or_why(&self, of: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
+    pub async fn try_names(&self, of: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
         self.read(self.store().names(of)).await
     }
 
@@ -211,7 +221,7 @@ impl Identity {
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn owners(&self, kind: ScopeKind, page: ListPage) -> Result<Vec<Owner>, StoreError> {
         let list = move |database| async move { Store::new(database).owners(kind, &page).await };
-        self.report(Size::Page, list).await
+        self.report(ReportSize::Page, list).await
     }
 
     /// Returns the specified user or team.
@@ -226,8 +236,8 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn teams_of(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
-        self.read(self.store().teams_of(user)).await
+    pub async fn user_teams(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
+        self.read(self.store().user_teams(user)).await
     }
 
     /// Updates a user or a team.
@@ -241,8 +251,8 @@ impl Identity {
         change: &OwnerChange,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
-        let owner = self.change(self.store().update_owner(kind, which, change, actor)).await?;
-        self.doubt(owner.scope);
+        let owner = self.write(self.store().update_owner(kind, which, change, actor)).await?;
+        self.mark_stale(owner.scope);
         Ok(owner)
     }
 
@@ -251,8 +261,8 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_owner(&self, owner: &Owner, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().remove(owner.scope, &owner.name, actor)).await?;
-        self.doubt(owner.scope);
+        self.write(self.store().remove(owner.scope, &owner.name, actor)).await?;
+        self.mark_stale(owner.scope);
         Ok(())
     }
 
@@ -290,7 +300,7 @@ impl Identity {
     /// # Errors
     /// See [`StoreError`].
     pub async fn set_list_prices(&self, is_enabled: bool, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().set_list_prices(is_enabled, actor)).await
+        self.write(self.store().set_list_prices(is_enabled, actor)).await
     }
 
     /// Returns the sequence number of the last change recorded in the database, whether to a price or to anything else.
@@ -306,7 +316,7 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_price(&self, model: &str, price: Price, from: u64, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().set_price(model, price, from, actor)).await
+        self.write(self.store().set_price(model, price, from, actor)).await
     }
 
     /// Sets a model's price and records `before` for rollback. If `corrects` is set, the price also applies
@@ -321,7 +331,7 @@ impl Identity {
         corrects: bool,
         actor: &Actor,
     ) -> Result<Option<u64>, StoreError> {
-        self.change(self.store().replace_price(new, before, corrects, actor)).await
+        self.write(self.store().replace_price(new, before, corrects, actor)).await
     }
 
     /// Imports the prices of a catalog, effective from the wall-clock time `from`.
@@ -334,7 +344,7 @@ impl Identity {
         from: u64,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        self.change(self.store().import_prices(prices, from, actor)).await
+        self.write(self.store().import_prices(prices, from, actor)).await
     }
 
     /// Deletes all prices of a model.
@@ -342,29 +352,33 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_price(&self, model: &str, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().remove_price(model, actor)).await
+        self.write(self.store().remove_price(model, actor)).await
     }
 
     /// Records an audit event for a change made outside the database.
     ///
     /// The event is logged immediately and written to the database as soon as the database responds. This function
     /// waits only briefly for the write.
-    pub async fn note(&self, event: OutsideChange) {
+    pub async fn record_audit(&self, event: ExternalChange) {
         tracing::info!(actor = %event.actor, action = event.action, target_name = event.target_name, "changed");
         let job = Job::new("pending-audit-events").needs_database();
-        let writing =
-            self.jobs().schedule(job, Schedule::until_success(AGAIN), (self.clone(), event), |(identity, event)| {
+        let writing = self.jobs().schedule(
+            job,
+            Schedule::until_success(RETRY_INTERVAL),
+            (self.clone(), event),
+            |(identity, event)| {
                 Box::pin(async move {
-                    match identity.store().note(event).await {
+                    match identity.store().record_audit(event).await {
                         // Do not retry a write with an unknown outcome. A duplicate row is worse than a missing row,
                         // because the event is also in the log.
                         Ok(()) | Err(StoreError::Indeterminate(_)) => Ok(()),
                         Err(error) => Err(error.into()),
                     }
                 })
-            });
+            },
+        );
         // The job continues in the background after the timeout.
-        let _ = tokio::time::timeout(self.allow_for_distance(NOTED_WITHIN), writing).await;
+        let _ = tokio::time::timeout(self.allow_for_distance(AUDIT_TIMEOUT), writing).await;
     }
 
     /// Returns one page of audit events, newest first.
@@ -372,7 +386,7 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn audit(&self, before: Option<u64>) -> Result<Vec<AuditEvent>, StoreError> {
-        self.report(Size::Page, move |database| async move { Store::new(database).audit(before).await }).await
+        self.report(ReportSize::Page, move |database| async move { Store::new(database).audit(before).await }).await
     }
 
     /// Returns the changes that have not yet been delivered to the ledger.
@@ -381,18 +395,18 @@ impl Identity {
     }
 
     /// Writes each key's daily token usage to the database. Returns the number of rows that changed.
-    pub async fn note_day_use(&self, all: &[DayUse]) -> Result<usize, StoreError> {
-        self.change(self.store().note_day_use(all)).await
+    pub async fn record_daily_usage(&self, all: &[DailyUsage]) -> Result<usize, StoreError> {
+        self.write(self.store().record_daily_usage(all)).await
     }
 
     /// Deletes a row from the outbox.
     pub async fn remove_outbox_row(&self, id: u64) -> Result<(), StoreError> {
-        self.change(self.store().remove_outbox_row(id)).await
+        self.write(self.store().remove_outbox_row(id)).await
     }
 
     /// Returns a tenant's limits as stored in the database.
-    pub async fn limits_of(&self, scope: Scope) -> Result<Option<TenantLimits>, StoreError> {
-        self.read(self.store().limits_of(scope)).await
+    pub async fn tenant_limits(&self, scope: Scope) -> Result<Option<TenantLimits>, StoreError> {
+        self.read(self.store().tenant_limits(scope)).await
     }
 
     pub(super) fn store(&self) -> &Store {
@@ -415,15 +429,15 @@ impl Identity {
     ///
     /// # Errors
     /// Returns [`StoreError::Busy`] if the queue is full or the wait times out, or the error of the read.
-    pub async fn report<T, F>(&self, size: Size, work: impl FnOnce(Database) -> F + Send) -> Result<T, StoreError>
+    pub async fn report<T, F>(&self, size: ReportSize, work: impl FnOnce(Database) -> F + Send) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, StoreError>> + Send + 'static,
     {
         let reports = &self.inner.layers.reports;
-        let work = work(self.database().on(Lane::Reports));
+        let work = work(self.database().with_lane(Lane::Reports));
         self.read(async move {
-            let turn = reports.turn(size).await?;
+            let turn = reports.acquire(size).await?;
             let running = tokio::spawn(async move {
                 let done = work.await;
                 drop(turn);
@@ -436,29 +450,29 @@ impl Identity {
 
     /// Runs a write in the same way as [`Identity::read`]. If the database stops responding after the write has
     /// started, the outcome is indeterminate.
-    pub(super) async fn change<T: Send>(
+    pub(super) async fn write<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
     ) -> Result<T, StoreError> {
         match self.inner.layers.sql.while_up(work).await {
             Ok(done) => done,
-            Err(Down { was_asked: true }) => Err(StoreError::Indeterminate(sqlx::Error::PoolTimedOut)),
-            Err(Down { was_asked: false }) => Err(StoreError::Down(sqlx::Error::PoolTimedOut)),
+            Err(StoreDown { was_asked: true }) => Err(StoreError::Indeterminate(sqlx::Error::PoolTimedOut)),
+            Err(StoreDown { was_asked: false }) => Err(StoreError::Down(sqlx::Error::PoolTimedOut)),
         }
     }
 
-    pub(super) async fn drop_everywhere(&self, hashes: &[KeyHash]) {
-        hashes.iter().for_each(|hash| self.forget(hash));
-        self.inner.layers.demote(hashes).await;
+    pub(super) async fn evict_from_caches(&self, hashes: &[KeyHash]) {
+        hashes.iter().for_each(|hash| self.evict(hash));
+        self.inner.layers.evict_from_redis(hashes).await;
         // An earlier lookup may have written to Redis in the meantime. Invalidate again to discard what it cached in
         // memory.
-        hashes.iter().for_each(|hash| self.forget(hash));
+        hashes.iter().for_each(|hash| self.evict(hash));
     }
 
     /// Marks all cached keys of a tenant as stale, so that they are reloaded from the stores.
-    pub(super) fn doubt(&self, scope: Scope) {
-        self.inner.payers.doubt(scope);
-        self.inner.cache.sift(|_, caller| {
+    pub(super) fn mark_stale(&self, scope: Scope) {
+        self.inner.payers.mark_stale(scope);
+        self.inner.cache.invalidate_with(|_, caller| {
             let of = match scope.kind {
                 ScopeKind::Key => Some(caller.key_id),
                 ScopeKind::User => caller.user,

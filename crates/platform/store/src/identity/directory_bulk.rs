@@ -1,6 +1,9 @@
 //! Directory operations that affect many entries: profiles, and imports from spreadsheets and other gateways.
 
-use super::{Actor, Extra, Identity, Key, KeyHash, LimitsChange, ModelsOwner, Owner, Profile, StoreError, Taken};
+use super::{
+    Actor, Identity, ImportEntry, Key, KeyHash, LimitsChange, ModelQuotaOwner, Owner, Profile, QuotaIncrease,
+    StoreError,
+};
 use futures_util::future::BoxFuture;
 use gateway_config::AllowedIps;
 use ledger::model::{QuotaKind, Scope};
@@ -26,7 +29,7 @@ impl Identity {
         allowed_ips: Option<&AllowedIps>,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        self.change(self.store().set_profile(name, change, allowed_ips, actor)).await
+        self.write(self.store().set_profile(name, change, allowed_ips, actor)).await
     }
 
     /// Deletes a profile that is not in use.
@@ -34,30 +37,30 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_profile(&self, name: &str, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().remove_profile(name, actor)).await
+        self.write(self.store().remove_profile(name, actor)).await
     }
 
     /// Returns the temporary quota increases of a key, user or team.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn extras(&self, of: Scope) -> Result<Vec<Extra>, StoreError> {
-        self.read(self.store().extras(of)).await
+    pub async fn quota_increases(&self, of: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
+        self.read(self.store().quota_increases(of)).await
     }
 
     /// Returns the temporary quota increases of all keys, users and teams.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn all_extras(&self) -> Result<Vec<Extra>, StoreError> {
-        self.read(self.store().all_extras()).await
+    pub async fn all_quota_increases(&self) -> Result<Vec<QuotaIncrease>, StoreError> {
+        self.read(self.store().all_quota_increases()).await
     }
 
     /// Raises a quota until `ends_at`. An amount of zero cancels the existing increase.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn give_extra(
+    pub async fn grant_increase(
         &self,
         of: Scope,
         quota: QuotaKind,
@@ -65,15 +68,15 @@ impl Identity {
         ends_at: u64,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        self.change(self.store().give_extra(of, quota, amount, ends_at, actor)).await
+        self.write(self.store().grant_increase(of, quota, amount, ends_at, actor)).await
     }
 
     /// Reverts the quota increases that have expired by `now`, and returns their number.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn end_extras(&self, now: u64) -> Result<usize, StoreError> {
-        self.change(self.store().end_extras(now, &Actor::node())).await
+    pub async fn expire_increases(&self, now: u64) -> Result<usize, StoreError> {
+        self.write(self.store().expire_increases(now, &Actor::node())).await
     }
 
     /// Sets the quotas of a key, user or team for a group of models. Unspecified quotas are unchanged.
@@ -87,8 +90,8 @@ impl Identity {
         change: &LimitsChange,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        self.change(self.store().set_model_quotas(of, models, change, actor)).await?;
-        self.doubt(of);
+        self.write(self.store().set_model_quotas(of, models, change, actor)).await?;
+        self.mark_stale(of);
         Ok(())
     }
 
@@ -96,40 +99,40 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn owner_of_models(&self, of: Scope) -> Result<Option<ModelsOwner>, StoreError> {
-        self.read(self.store().owner_of_models(of)).await
+    pub async fn model_quota_owner(&self, of: Scope) -> Result<Option<ModelQuotaOwner>, StoreError> {
+        self.read(self.store().model_quota_owner(of)).await
     }
 
     /// Erases the names of a removed user from records, reports and the audit log.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn forget_person(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().forget(person, actor)).await
+    pub async fn anonymize_user(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
+        self.write(self.store().anonymize_user(person, actor)).await
     }
 
     /// Returns the keys whose current secrets have these hashes, including revoked keys.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn keys_with(&self, hashes: &[KeyHash]) -> Result<Vec<(KeyHash, Key)>, StoreError> {
-        self.read(self.store().with_hashes(hashes)).await
+    pub async fn keys_by_hash(&self, hashes: &[KeyHash]) -> Result<Vec<(KeyHash, Key)>, StoreError> {
+        self.read(self.store().keys_by_hash(hashes)).await
     }
 
     /// Returns the external spend that has already been counted against a quota, as its period and amount.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn spent_elsewhere(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
-        self.read(self.store().spent_elsewhere(scope)).await
+    pub async fn external_spend(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
+        self.read(self.store().external_spend(scope)).await
     }
 
     /// Records the external spend that has been counted against a quota.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn note_spent_elsewhere(&self, scope: &str, period: &str, nano_usd: u64) -> Result<(), StoreError> {
-        self.change(self.store().note_spent_elsewhere(scope, period, nano_usd)).await
+    pub async fn record_external_spend(&self, scope: &str, period: &str, nano_usd: u64) -> Result<(), StoreError> {
+        self.write(self.store().record_external_spend(scope, period, nano_usd)).await
     }
 
     /// Creates and updates users, teams and keys from an external source, if `is_meant` is set and no entry is
@@ -137,12 +140,12 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub fn take_over<'a>(
+    pub fn import<'a>(
         &'a self,
-        all: &'a [Taken],
+        all: &'a [ImportEntry],
         is_meant: bool,
         actor: &'a Actor,
     ) -> BoxFuture<'a, Result<Vec<(usize, StoreError)>, StoreError>> {
-        Box::pin(async move { self.change(self.store().take_over(all, is_meant, actor)).await })
+        Box::pin(async move { self.write(self.store().import(all, is_meant, actor)).await })
     }
 }

@@ -7,7 +7,7 @@
 use super::secret::KeyHash;
 use super::store::{Actor, StoreError};
 use super::{Identity, Lookup, LookupError, Owner, Role, Secret};
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use futures_util::future::BoxFuture;
 use ledger::model::Priority;
 use lru::LruCache;
@@ -23,12 +23,12 @@ const TOKEN_BYTES_MAX: usize = 16 << 10;
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 
 /// The time for which a token is cached if it arrived while the database was unavailable.
-const UNWRITTEN_US: u64 = 5_000_000;
+const OUTAGE_TTL_US: u64 = 5_000_000;
 
 /// An issuer's claims about a subject, mapped to this gateway's concepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each flag is an independent fact about the claims")]
-pub struct Vouched {
+pub struct FederatedIdentity {
     /// The issuer's name in the configuration.
     pub issuer: String,
     /// The subject's permanent identity at the issuer: `ISSUER SUBJECT`.
@@ -69,20 +69,20 @@ pub struct Vouched {
     pub may_be_new: bool,
 }
 
-impl Vouched {
+impl FederatedIdentity {
     /// Returns the hash of the internal key that represents the subject. Clients cannot present this key, because real
     /// keys have a different prefix.
     pub(super) fn hash(&self) -> KeyHash {
-        KeyHash::of(&format!("vouched {}", self.id))
+        KeyHash::from_secret(&format!("vouched {}", self.id))
     }
 
-    /// Returns the hash of [`Vouched::former_id`].
+    /// Returns the hash of [`FederatedIdentity::former_id`].
     pub(super) fn former_hash(&self) -> Option<KeyHash> {
-        self.former_id.as_ref().map(|id| KeyHash::of(&format!("vouched {id}")))
+        self.former_id.as_ref().map(|id| KeyHash::from_secret(&format!("vouched {id}")))
     }
 
     /// Compares the time of the claims with the time of the last change, in seconds. Claims without a time compare as equal.
-    pub(super) fn age(&self, last_change_s: u64) -> Ordering {
+    pub(super) fn compare_time(&self, last_change_s: u64) -> Ordering {
         if self.is_interactive {
             return Ordering::Greater;
         }
@@ -90,7 +90,7 @@ impl Vouched {
     }
 
     /// Serializes the claims to a string, which is compared with the previous claims to skip redundant updates.
-    pub(super) fn said(&self) -> String {
+    pub(super) fn serialize_claims(&self) -> String {
         serde_json::to_string(self).expect("it is plain data")
     }
 
@@ -179,22 +179,22 @@ impl KeyExpiry {
 }
 
 /// A verifier of tokens from the configured issuers.
-pub trait Issuers: Send + Sync {
+pub trait TokenVerifier: Send + Sync {
     /// Verifies a token. Returns its claims and its expiration time in wall-clock microseconds.
     ///
     /// # Errors
     /// Returns [`LookupError::Token`] with the reason if the token is invalid, or [`LookupError::StoresDown`] if it
     /// cannot be verified yet.
-    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(Vouched, u64), LookupError>>;
+    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(FederatedIdentity, u64), LookupError>>;
 }
 
 /// The cache of verified tokens, with the internal key and expiration time of each token.
-pub(super) struct Tokens {
-    issuers: OnceLock<Arc<dyn Issuers>>,
+pub(super) struct TokenCache {
+    issuers: OnceLock<Arc<dyn TokenVerifier>>,
     known: Mutex<LruCache<KeyHash, (KeyHash, u64)>>,
 }
 
-impl Default for Tokens {
+impl Default for TokenCache {
     fn default() -> Self {
         let mut known = LruCache::unbounded();
         known.resize(TOKENS_MAX);
@@ -208,51 +208,53 @@ pub(super) fn is_token(presented: &str) -> bool {
     presented.starts_with("eyJ") && presented.len() <= TOKEN_BYTES_MAX && presented.matches('.').count() == 2
 }
 
-impl Tokens {
+impl TokenCache {
     /// Returns the hash of the internal key for a cached token.
-    pub(super) fn key_of(&self, token: &str) -> Option<Result<KeyHash, LookupError>> {
+    pub(super) fn key_hash(&self, token: &str) -> Option<Result<KeyHash, LookupError>> {
         if self.issuers.get().is_none() {
             return Some(Err(LookupError::Unknown));
         }
-        let (key, until) = *self.known.lock().get(&KeyHash::of(token))?;
-        (agreed_us() < until).then_some(Ok(key))
+        let (key, until) = *self.known.lock().get(&KeyHash::from_secret(token))?;
+        (cluster_wall_us() < until).then_some(Ok(key))
     }
 }
 
 impl Identity {
     /// Sets the verifier for tokens. Only the first call has an effect.
-    pub fn believe(&self, issuers: Arc<dyn Issuers>) {
+    pub fn set_token_verifier(&self, issuers: Arc<dyn TokenVerifier>) {
         let _ = self.inner.tokens.issuers.set(issuers);
     }
 
     /// Resolves an uncached token to its caller. Concurrent lookups of the same token share one verification.
     pub(super) fn lookup_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Lookup> {
         Box::pin(async move {
-            let flight = self.inner.cache.join(KeyHash::of(token));
-            flight.answer(self.verified(token)).await
+            let flight = self.inner.cache.join(KeyHash::from_secret(token));
+            flight.run_or_wait(self.verify_token(token)).await
         })
     }
 
-    async fn verified(&self, token: &str) -> Lookup {
+    async fn verify_token(&self, token: &str) -> Lookup {
         let tokens = &self.inner.tokens;
         let issuers = tokens.issuers.get().ok_or(LookupError::Unknown)?;
         let (vouched, mut until) = issuers.verify(token).await?;
         let key = vouched.hash();
-        let may_have_roles = self.inner.layers.verdicts.get().is_none_or(|verdicts| verdicts.knows_sign_in());
+        let may_have_roles = self.inner.layers.verdicts.get().is_none_or(|verdicts| verdicts.supports_sign_in());
         if !may_have_roles {
             return Err(LookupError::Token(
                 "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
             ));
         }
-        match self.change(self.store().vouch(&vouched)).await {
+        match self.write(self.store().sync_claims(&vouched)).await {
             Ok(changed) => {
                 if changed {
-                    self.drop_everywhere(&[key]).await;
+                    self.evict_from_caches(&[key]).await;
                 }
             }
             // Subjects that this or another node already knows can continue. The claims are stored when the token is
             // next verified.
-            Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => until = until.min(agreed_us() + UNWRITTEN_US),
+            Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => {
+                until = until.min(cluster_wall_us() + OUTAGE_TTL_US)
+            }
             Err(error) => {
                 tracing::info!(issuer = vouched.issuer, %error, "rejected a token");
                 return Err(LookupError::Token(match error {
@@ -263,10 +265,10 @@ impl Identity {
             }
         }
         let known = || tokens.known.lock();
-        known().put(KeyHash::of(token), (key, until));
-        match self.in_memory(&key) {
+        known().put(KeyHash::from_secret(token), (key, until));
+        match self.lookup_in_memory(&key) {
             Some(answer) => answer,
-            None => self.look_further(key).await,
+            None => self.lookup_uncached(key).await,
         }
     }
 
@@ -277,12 +279,12 @@ impl Identity {
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn sign_in(
         &self,
-        vouched: &Vouched,
+        vouched: &FederatedIdentity,
         ends_at: u64,
         counts_until: Option<u64>,
     ) -> Result<(Owner, Secret), StoreError> {
-        let (person, secret) = self.change(self.store().sign_in(vouched, ends_at, counts_until)).await?;
-        self.doubt(person.scope);
+        let (person, secret) = self.write(self.store().sign_in(vouched, ends_at, counts_until)).await?;
+        self.mark_stale(person.scope);
         Ok((person, secret))
     }
 
@@ -291,7 +293,7 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn allow_device(&self, code: &str, user: [u8; 16], ends_at: u64) -> Result<(), StoreError> {
-        self.change(self.store().allow_device(code, user, ends_at)).await
+        self.write(self.store().allow_device(code, user, ends_at)).await
     }
 
     /// Returns the secret for a device code and its expiration time, at most once. Returns `None` until a user has
@@ -300,7 +302,7 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn device_secret(&self, code: &str) -> Result<Option<(Secret, u64)>, StoreError> {
-        self.change(self.store().device_secret(code)).await
+        self.write(self.store().device_secret(code)).await
     }
 }
 
@@ -308,8 +310,8 @@ impl Identity {
 mod tests {
     use super::*;
 
-    fn ann(issuer: &str, may_be_new: bool) -> Vouched {
-        Vouched {
+    fn ann(issuer: &str, may_be_new: bool) -> FederatedIdentity {
+        FederatedIdentity {
             issuer: issuer.to_owned(),
             id: format!("{issuer} 17"),
             former_id: None,
@@ -338,7 +340,7 @@ mod tests {
         let server = support::PostgresServer::start().unwrap();
         for url in [format!("sqlite:{}/keys.db", dir.path().display()), server.create("keys").unwrap()] {
             let identity = Identity::open(&url).await.unwrap();
-            let now = agreed_us();
+            let now = cluster_wall_us();
             let company = ann("company", true);
             let (person, first) = identity.sign_in(&company, now + HOUR_US, Some(now - 1)).await.unwrap();
             let new =

@@ -119,12 +119,12 @@ impl NewKey {
             Some(at) if i64::try_from(at).is_err() => {
                 Err(StoreError::invalid("expires", "The expiration time is too far in the future."))
             }
-            _ => self.check_without_end(),
+            _ => self.check_ignoring_expiry(),
         }
     }
 
     /// Validates the key like [`NewKey::check`], but allows a key that has already expired.
-    pub(super) fn check_without_end(&self) -> Result<(), StoreError> {
+    pub(super) fn check_ignoring_expiry(&self) -> Result<(), StoreError> {
         check_name(&self.name)?;
         if self.priority().0 > PRIORITY_MAX {
             return Err(StoreError::invalid("priority", format!("The priority must be between 0 and {PRIORITY_MAX}.")));
@@ -138,12 +138,12 @@ impl NewKey {
         }
         self.limits.check()?;
         check_tag(&self.tag)?;
-        check_people_by(&self.people_by, self.user.is_some())?;
+        check_end_user_source(&self.people_by, self.user.is_some())?;
         check_models(&self.models)
     }
 }
 
-fn check_people_by(place: &str, has_user: bool) -> Result<(), StoreError> {
+fn check_end_user_source(place: &str, has_user: bool) -> Result<(), StoreError> {
     const SECRETS: [&str; 5] = ["authorization", "cookie", "api-key", "token", "jwt"];
     let problem = if place.is_empty() {
         return Ok(());
@@ -161,8 +161,8 @@ fn check_people_by(place: &str, has_user: bool) -> Result<(), StoreError> {
 }
 
 /// Converts a user's name from an external system to a valid name of at most `most` characters.
-pub(super) fn fitting_name(said: &str, most: usize) -> String {
-    let name: String = said.trim().chars().map(|c| if is_of_name(c) { c } else { '_' }).take(most).collect();
+pub(super) fn sanitize_name(said: &str, most: usize) -> String {
+    let name: String = said.trim().chars().map(|c| if is_name_char(c) { c } else { '_' }).take(most).collect();
     match check_name(name.trim()) {
         Ok(()) => name.trim().to_owned(),
         Err(_) => format!("_{name}").chars().take(most).collect::<String>().trim().to_owned(),
@@ -217,7 +217,7 @@ pub struct KeyChange {
 
 impl KeyChange {
     /// Returns the settings that result from applying this update to a key.
-    pub(super) fn over(&self, now: &Key, wall_us: u64) -> NewKey {
+    pub(super) fn apply_to(&self, now: &Key, wall_us: u64) -> NewKey {
         let caller = &now.caller;
         let tiers = self.tier.filter(|_| self.priority.is_none()).map(Tier::priority);
         let priority = self.priority.or(tiers).unwrap_or(caller.priority);
@@ -228,7 +228,7 @@ impl KeyChange {
             tier: self.tier.unwrap_or(caller.tier),
             priority: Some(priority),
             ceiling: Some(ceiling),
-            limits: self.limits.over(now.limits),
+            limits: self.limits.apply_to(now.limits),
             user: self.user.unwrap_or(caller.user),
             team: self.team.unwrap_or(now.own_team),
             scopes: self.scopes.unwrap_or(caller.scopes),
@@ -236,8 +236,12 @@ impl KeyChange {
             tag: self.tag.clone().or_else(|| now.tag.clone()).unwrap_or_default(),
             expires_at: self.expires_at.unwrap_or(caller.expires_at),
             profile: self.profile.clone().or_else(|| now.profile.clone()).unwrap_or_default(),
-            suspended_at: suspended(self.suspended, now.suspended_at, wall_us),
-            people_by: self.people_by.clone().or_else(|| caller.people_by().map(str::to_owned)).unwrap_or_default(),
+            suspended_at: suspension_time(self.suspended, now.suspended_at, wall_us),
+            people_by: self
+                .people_by
+                .clone()
+                .or_else(|| caller.end_user_source().map(str::to_owned))
+                .unwrap_or_default(),
             people_profile: self.people_profile.clone().or_else(|| now.people_profile.clone()).unwrap_or_default(),
             allowed_ips: self.allowed_ips.clone().unwrap_or_else(|| now.allowed_ips.clone()),
             delegation: self.delegation.unwrap_or(now.delegation),
@@ -258,7 +262,7 @@ impl KeyChange {
 }
 
 /// Returns the suspension time that results from a request to suspend or resume. An existing suspension keeps its time.
-pub(super) fn suspended(asked: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
+pub(super) fn suspension_time(asked: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
     match asked {
         None => now,
         Some(true) => now.or(Some(wall_us)),
@@ -345,7 +349,7 @@ impl Key {
     }
 
     /// Returns whether the key represents sign-ins or an issuer's tokens. The secrets of such a key cannot be rotated.
-    pub fn is_of_sign_in(&self) -> bool {
+    pub fn is_sign_in(&self) -> bool {
         self.source
             .as_ref()
             .is_some_and(|source| ["sign-in", "issuer:"].iter().any(|start| source.origin.starts_with(start)))
@@ -363,8 +367,12 @@ pub struct Source {
 
 /// Returns an origin in the form that is kept for a forgotten user.
 pub fn hashed_origin(origin: &str) -> String {
-    const MARK: &str = "forgotten:";
-    if origin.starts_with(MARK) { origin.to_owned() } else { format!("{MARK}{}", hex::encode(KeyHash::of(origin).0)) }
+    const PREFIX: &str = "forgotten:";
+    if origin.starts_with(PREFIX) {
+        origin.to_owned()
+    } else {
+        format!("{PREFIX}{}", hex::encode(KeyHash::from_secret(origin).0))
+    }
 }
 
 /// A user-supplied reference to a key.
@@ -409,7 +417,7 @@ pub(super) fn check_name(name: &str) -> Result<(), StoreError> {
     if chars == 0 || chars > NAME_CHARS_MAX {
         return Err(StoreError::invalid("name", format!("The name must be 1 to {NAME_CHARS_MAX} characters long.")));
     }
-    if name.trim() != name || !without_joiners(name).all(is_of_name) {
+    if name.trim() != name || !without_joiners(name).all(is_name_char) {
         return Err(StoreError::invalid(
             "name",
             "The name cannot start or end with a space, and can contain only letters, digits, spaces and these \
@@ -444,7 +452,7 @@ fn without_joiners(name: &str) -> impl Iterator<Item = char> {
 
 /// Returns whether a character is allowed in names. Letters and combining marks of any script are allowed. Invisible
 /// characters and text direction controls are not.
-pub(super) fn is_of_name(c: char) -> bool {
+pub(super) fn is_name_char(c: char) -> bool {
     let is_hidden = matches!(c, '\u{ad}' | '\u{2000}'..='\u{200f}' | '\u{2028}'..='\u{202f}' | '\u{205f}'..='\u{206f}' | '\u{feff}' | '\u{fff0}'..='\u{ffff}' | '\u{e0000}'..);
     let is_mark = !c.is_ascii() && !c.is_control() && !c.is_whitespace() && !is_hidden;
     // U+3000 is the space character of Chinese and Japanese.

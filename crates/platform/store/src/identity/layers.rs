@@ -4,15 +4,15 @@
 //! The ledger takes precedence over all layers. Keys that it has revoked are rejected, and its limits apply if their
 //! version is newer.
 
-use super::breaker::{Breaker, Down};
-use super::cache::{Cache, Since};
-use super::lookup_coalescing::Batches;
+use super::breaker::{Breaker, StoreDown};
+use super::cache::{Cache, CacheEpoch};
+use super::lookup_coalescing::QueryBatcher;
 use super::record::Record;
 use super::redis::{CachedRecord, Redis};
-use super::report_queue::Reports;
+use super::report_queue::ReportQueue;
 use super::secret::KeyHash;
 use super::snapshot::Snapshot;
-use super::store::{Found, Store};
+use super::store::{KeyMatch, Store};
 use super::{Caller, Lookup, LookupCounts, LookupError, Role};
 use crate::db::Lane;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
@@ -26,10 +26,10 @@ use std::time::Duration;
 pub(super) const FROM_SNAPSHOT: &str = "identity_snapshot";
 
 /// The number of attempts for a batch of keys, as long as the database responds to other queries.
-const TRIES: usize = 2;
+const ATTEMPTS_MAX: usize = 2;
 
 /// The ledger's view of revocations and limits. All methods return immediately from memory.
-pub trait Verdicts: Send + Sync {
+pub trait LedgerView: Send + Sync {
     /// Returns whether the key with this hash, or all keys of one of these tenants, must be rejected.
     fn is_revoked(&self, hash: &[u8; 32], scopes: &[Scope]) -> bool;
 
@@ -37,7 +37,7 @@ pub trait Verdicts: Send + Sync {
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits>;
 
     /// Returns whether all nodes in the cluster can read the roles and keys that issuers create.
-    fn knows_sign_in(&self) -> bool {
+    fn supports_sign_in(&self) -> bool {
         true
     }
 }
@@ -49,11 +49,11 @@ pub(super) struct Layers {
     pub(super) redis_refused: AtomicBool,
     pub(super) durable: Store,
     pub(super) sql: Breaker,
-    pub(super) reports: Arc<Reports>,
+    pub(super) reports: Arc<ReportQueue>,
     pub(super) asked: RunningQueries,
     pub(super) snapshot: RwLock<Arc<Snapshot>>,
     pub(super) snapshot_path: Option<PathBuf>,
-    pub(super) verdicts: OnceLock<Arc<dyn Verdicts>>,
+    pub(super) verdicts: OnceLock<Arc<dyn LedgerView>>,
     pub(super) counts: LookupCounts,
     /// The time for which a store's result is cached.
     pub(super) believed: Duration,
@@ -62,14 +62,14 @@ pub(super) struct Layers {
 /// The batch queues for queries to the stores.
 #[derive(Debug, Default)]
 pub(super) struct RunningQueries {
-    redis: Arc<Batches<KeyHash, Option<Record>>>,
-    sql: Arc<Batches<KeyHash, Option<Found>>>,
+    redis: Arc<QueryBatcher<KeyHash, Option<Record>>>,
+    sql: Arc<QueryBatcher<KeyHash, Option<KeyMatch>>>,
     /// The queue of writes to Redis.
-    written: Arc<Batches<CachedRecord, ()>>,
+    written: Arc<QueryBatcher<CachedRecord, ()>>,
 }
 
 /// A lookup result, and the record to write to Redis, if any.
-pub(super) struct Answer {
+pub(super) struct LayerResult {
     pub(super) lookup: Lookup,
     pub(super) promote: Option<Record>,
     /// Whether the result is from stale memory or the snapshot, because no store responded.
@@ -83,7 +83,7 @@ impl Layers {
     }
 
     /// Returns the reason why Redis is currently unusable, or `None` if it is healthy or not configured.
-    pub(super) fn redis_trouble(&self) -> Option<&'static str> {
+    pub(super) fn redis_error(&self) -> Option<&'static str> {
         let (_, breaker) = self.redis.as_ref()?;
         match (breaker.is_open(), self.redis_refused.load(Ordering::Relaxed)) {
             (true, _) => Some("Redis is not responding"),
@@ -97,28 +97,32 @@ impl Layers {
     }
 
     /// Looks up a key in each layer in turn.
-    pub(super) async fn ask(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, since: Since) -> Answer {
-        let only = |lookup| Answer { lookup, promote: None, is_unconfirmed: false };
+    pub(super) async fn lookup(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, since: CacheEpoch) -> LayerResult {
+        let only = |lookup| LayerResult { lookup, promote: None, is_unconfirmed: false };
         if self.is_revoked(hash, &[]) {
             return only(Err(LookupError::Revoked));
         }
-        if let Some(record) = self.ask_redis(hash).await {
-            return only(self.judged(hash, &record, None));
+        if let Some(record) = self.query_redis(hash).await {
+            return only(self.resolve_record(hash, &record, None));
         }
-        match self.ask_sql(hash).await {
+        match self.query_sql(hash).await {
             Ok(None) => only(Err(LookupError::Unknown)),
-            Ok(Some(Found { revoked: true, .. })) => only(Err(LookupError::Revoked)),
-            Ok(Some(Found { record, .. })) => {
-                Answer { lookup: self.judged(hash, &record, None), promote: Some(record), is_unconfirmed: false }
+            Ok(Some(KeyMatch { revoked: true, .. })) => only(Err(LookupError::Revoked)),
+            Ok(Some(KeyMatch { record, .. })) => LayerResult {
+                lookup: self.resolve_record(hash, &record, None),
+                promote: Some(record),
+                is_unconfirmed: false,
+            },
+            Err(StoreDown { .. }) => {
+                LayerResult { is_unconfirmed: true, ..only(self.lookup_offline(hash, cache, since)) }
             }
-            Err(Down { .. }) => Answer { is_unconfirmed: true, ..only(self.without_stores(hash, cache, since)) },
         }
     }
 
     /// Looks up a key among the stale cache entries, and then in the snapshot.
-    pub(super) fn without_stores(&self, hash: &KeyHash, cache: &Cache, since: Since) -> Lookup {
+    pub(super) fn lookup_offline(&self, hash: &KeyHash, cache: &Cache, since: CacheEpoch) -> Lookup {
         if let Some(caller) = cache.extend_stale(hash, since) {
-            return self.in_ledger(hash, self.without_outdated_role(caller));
+            return self.apply_ledger(hash, self.without_outdated_role(caller));
         }
         let found = self.snapshot().find(hash);
         let count = if found.is_some() { &self.counts.snapshot_hit } else { &self.counts.snapshot_miss };
@@ -128,32 +132,32 @@ impl Layers {
             key = record.prefix,
             "authenticated a key from the local snapshot because the key stores are unavailable"
         );
-        self.in_ledger(hash, self.without_outdated_role(Arc::new(record.caller(Some(FROM_SNAPSHOT)))))
+        self.apply_ledger(hash, self.without_outdated_role(Arc::new(record.caller(Some(FROM_SNAPSHOT)))))
     }
 
     /// Removes the role of a caller whose key or user has changed since it was read. The change can be a demotion or a suspension.
     fn without_outdated_role(&self, caller: Arc<Caller>) -> Arc<Caller> {
         let has_role = caller.role.is_some_and(|role| role != Role::GatewayUser);
-        if !has_role || self.are_current(&caller.scopes_of()[..2]) {
+        if !has_role || self.are_current(&caller.versioned_scopes()[..2]) {
             return caller;
         }
         Arc::new(Caller { role: Some(Role::GatewayUser), ..Caller::clone(&caller) })
     }
 
-    async fn ask_redis(self: &Arc<Self>, hash: &KeyHash) -> Option<Record> {
+    async fn query_redis(self: &Arc<Self>, hash: &KeyHash) -> Option<Record> {
         self.redis.as_ref()?;
         let layers = Arc::clone(self);
         let ask = move |hashes: Vec<KeyHash>| {
             let layers = Arc::clone(&layers);
             async move {
-                let Some((redis, breaker)) = &layers.redis else { return Err(Down { was_asked: false }) };
-                breaker.ask(redis.get(&hashes)).await
+                let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_asked: false }) };
+                breaker.query(redis.get(&hashes)).await
             }
         };
-        let found = match self.asked.redis.ask(*hash, ask).await {
+        let found = match self.asked.redis.submit(*hash, ask).await {
             // Treat a record as a miss if the ledger has a newer version.
             Ok(found) => found.filter(|record| self.is_current(record)),
-            Err(Down { was_asked }) => {
+            Err(StoreDown { was_asked }) => {
                 if was_asked {
                     LookupCounts::add(&self.counts.redis_error);
                 }
@@ -165,13 +169,13 @@ impl Layers {
     }
 
     /// Looks up a key in the database, which is the authoritative store.
-    async fn ask_sql(self: &Arc<Self>, hash: &KeyHash) -> Result<Option<Found>, Down> {
+    async fn query_sql(self: &Arc<Self>, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreDown> {
         let layers = Arc::clone(self);
         let ask = move |hashes: Vec<KeyHash>| {
             let layers = Arc::clone(&layers);
             async move { layers.find(&hashes).await }
         };
-        let found = self.asked.sql.ask(*hash, ask).await.inspect_err(|down| {
+        let found = self.asked.sql.submit(*hash, ask).await.inspect_err(|down| {
             if down.was_asked {
                 LookupCounts::add(&self.counts.sql_error);
             }
@@ -182,26 +186,26 @@ impl Layers {
     }
 
     /// Queries the database for a batch of keys. Retries on another connection if a connection does not respond.
-    async fn find(&self, hashes: &[KeyHash]) -> Result<Vec<Option<Found>>, Down> {
-        let store = Store::new(self.durable.database().on(Lane::Keys));
-        for _ in 1..TRIES {
-            match self.sql.ask(store.find_all(hashes)).await {
+    async fn find(&self, hashes: &[KeyHash]) -> Result<Vec<Option<KeyMatch>>, StoreDown> {
+        let store = Store::new(self.durable.database().with_lane(Lane::Keys));
+        for _ in 1..ATTEMPTS_MAX {
+            match self.sql.query(store.find_all(hashes)).await {
                 Err(_) if !self.sql.is_open() => {}
                 done => return done,
             }
         }
-        self.sql.ask(store.find_all(hashes)).await
+        self.sql.query(store.find_all(hashes)).await
     }
 
-    pub(super) fn judged(&self, hash: &KeyHash, record: &Record, degraded: Option<&'static str>) -> Lookup {
-        self.in_ledger(hash, Arc::new(record.caller(degraded)))
+    pub(super) fn resolve_record(&self, hash: &KeyHash, record: &Record, degraded: Option<&'static str>) -> Lookup {
+        self.apply_ledger(hash, Arc::new(record.caller(degraded)))
     }
 
     /// Applies the ledger's state to a caller. Rejects a revoked caller, and substitutes newer limits if the ledger has
     /// any.
-    fn in_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
+    fn apply_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
         let Some(verdicts) = self.verdicts.get() else { return Ok(caller) };
-        let scopes = caller.scopes_of();
+        let scopes = caller.versioned_scopes();
         if verdicts.is_revoked(&hash.0, &scopes.map(|(scope, _)| scope)) {
             return Err(LookupError::Revoked);
         }
@@ -213,7 +217,7 @@ impl Layers {
         let mut caller = Caller::clone(&caller);
         let kept = caller.tenants.iter().filter(|tenant| newer.iter().all(|newer| newer.scope != tenant.scope));
         let mut all: Vec<_> = kept.copied().chain(newer.iter().copied().filter(|new| !new.is_unlimited())).collect();
-        // `scopes_of` repeats the key in place of a missing user or team, but the key must count as only one tenant.
+        // `versioned_scopes` repeats the key in place of a missing user or team, but the key must count as only one tenant.
         all.sort_unstable();
         all.dedup_by_key(|tenant| tenant.scope);
         caller.tenants = all.into();
@@ -226,7 +230,7 @@ impl Layers {
     }
 
     fn is_current(&self, record: &Record) -> bool {
-        self.are_current(&record.caller(None).scopes_of())
+        self.are_current(&record.caller(None).versioned_scopes())
     }
 
     fn are_current(&self, scopes: &[(Scope, u64)]) -> bool {
@@ -247,11 +251,11 @@ impl Layers {
         let newer = |(scope, version): &(Scope, u64)| {
             self.verdicts.get().is_some_and(|verdicts| verdicts.newer_limits(*scope, *version).is_some())
         };
-        caller.scopes_of().iter().any(newer)
+        caller.versioned_scopes().iter().any(newer)
     }
 
     /// Writes a key's record to Redis on a best-effort basis.
-    pub(super) async fn promote(self: &Arc<Self>, hash: KeyHash, record: Record) {
+    pub(super) async fn cache_in_redis(self: &Arc<Self>, hash: KeyHash, record: Record) {
         if self.redis.is_none() {
             return;
         }
@@ -259,26 +263,26 @@ impl Layers {
         let write = move |kept: Vec<CachedRecord>| {
             let layers = Arc::clone(&layers);
             async move {
-                let Some((redis, breaker)) = &layers.redis else { return Err(Down { was_asked: false }) };
+                let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_asked: false }) };
                 let put = async {
                     let put = redis.put(&kept).await;
                     // Track write failures separately, because a full Redis still responds to reads.
                     layers.redis_refused.store(put.is_err(), Ordering::Relaxed);
                     put
                 };
-                breaker.ask(put).await.map(|()| vec![(); kept.len()])
+                breaker.query(put).await.map(|()| vec![(); kept.len()])
             }
         };
         // A failed write only means that the record is not cached.
-        let _ = self.asked.written.ask(CachedRecord { hash, record, keep: jittered(self.believed) }, write).await;
+        let _ = self.asked.written.submit(CachedRecord { hash, record, keep: jittered(self.believed) }, write).await;
     }
 
     /// Deletes keys from Redis on a best-effort basis.
-    pub(super) async fn demote(&self, hashes: &[KeyHash]) {
+    pub(super) async fn evict_from_redis(&self, hashes: &[KeyHash]) {
         let Some((redis, breaker)) = &self.redis else { return };
         for hash in hashes {
             // A record that is not deleted expires after a minute, and the ledger takes precedence over it.
-            let _ = breaker.ask(redis.forget(hash)).await;
+            let _ = breaker.query(redis.delete(hash)).await;
         }
     }
 }
@@ -286,7 +290,7 @@ impl Layers {
 impl Caller {
     /// Returns the scopes of the key, user and team with the versions of their limits. The key's scope is repeated in
     /// place of a missing user or team.
-    fn scopes_of(&self) -> [(Scope, u64); 3] {
+    fn versioned_scopes(&self) -> [(Scope, u64); 3] {
         let key = (Scope { kind: ScopeKind::Key, id: self.key_id }, self.versions[0]);
         let owner = |kind, id: Option<[u8; 16]>, version| id.map_or(key, |id| (Scope { kind, id }, version));
         [key, owner(ScopeKind::User, self.user, self.versions[1]), owner(ScopeKind::Team, self.team, self.versions[2])]

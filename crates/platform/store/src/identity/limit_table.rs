@@ -71,9 +71,13 @@ pub const LIMITS: [LimitRow; 28] = [
         column: "quota_limit",
         ..quota(Day.tokens(), "tokens_per_day", ["tokens-per-day", "Daily token quota", "tokens/day"])
     },
-    quota(Month.money(), "budget_nano_usd", ["budget-usd", "Monthly budget in USD, e.g. 25 or 0.5", "per month"]),
+    quota(Month.budget(), "budget_nano_usd", ["budget-usd", "Monthly budget in USD, e.g. 25 or 0.5", "per month"]),
     quota(Month.tokens(), "tokens_per_month", ["tokens-per-month", "Monthly token quota", "tokens/month"]),
-    quota(Day.money(), "budget_day_nano_usd", ["budget-usd-per-day", "Daily budget in USD, e.g. 25 or 0.5", "per day"]),
+    quota(
+        Day.budget(),
+        "budget_day_nano_usd",
+        ["budget-usd-per-day", "Daily budget in USD, e.g. 25 or 0.5", "per day"],
+    ),
     LimitRow {
         option: "session-budget-usd",
         help: "Budget in USD for each session (a single run of an agent), e.g. 5 or 0.5",
@@ -100,8 +104,8 @@ pub const LIMITS: [LimitRow; 28] = [
     },
     LimitRow {
         option: "session-reserve-usd",
-        help: "Amount in USD to reserve from the session budget for each request whose cost is not known in advance \
-             because it uses provider-hosted tools or file IDs",
+        help: "Amount in USD to reserve from the session budget for each request that uses provider-hosted tools or \
+             file IDs. The gateway cannot estimate the cost of these requests before sending them",
         ..row("session_reserve_nano_usd", "session_reserve_nano_usd", |limits| &mut limits.session_reserve_nano_usd)
     },
     LimitRow {
@@ -124,17 +128,17 @@ pub const LIMITS: [LimitRow; 28] = [
     ),
     quota(Total.tokens(), "tokens_total", ["tokens-total", "Lifetime token quota. It never resets", "tokens total"]),
     quota(
-        Hour.money(),
+        Hour.budget(),
         "budget_hour_nano_usd",
         ["budget-usd-per-hour", "Hourly budget in USD, e.g. 25 or 0.5", "per hour"],
     ),
     quota(
-        Week.money(),
+        Week.budget(),
         "budget_week_nano_usd",
         ["budget-usd-per-week", "Weekly budget in USD, e.g. 25 or 0.5", "per week"],
     ),
     quota(
-        Total.money(),
+        Total.budget(),
         "budget_total_nano_usd",
         ["budget-usd-total", "Lifetime budget in USD, e.g. 25 or 0.5. It never resets", "total"],
     ),
@@ -154,11 +158,11 @@ pub const LIMITS: [LimitRow; 28] = [
 ];
 
 /// The number of values in a stored record: one per limit, plus the bit set of soft quotas.
-pub(super) const VALUES: usize = LIMITS.len() + 1;
+pub(super) const VALUE_COUNT: usize = LIMITS.len() + 1;
 
 /// The index of the soft quota bit set among the stored values. It follows the limits that existed when soft quotas
 /// were introduced.
-pub(super) const SOFT_AT: usize = 10;
+pub(super) const SOFT_INDEX: usize = 10;
 
 const fn row(name: &'static str, column: &'static str, field: fn(&mut Limits) -> &mut u64) -> LimitRow {
     LimitRow { name, column, field: Field::Own(field), option: "", help: "", unit: "" }
@@ -170,11 +174,11 @@ const fn quota(kind: QuotaKind, name: &'static str, [option, help, unit]: [&'sta
 
 /// Returns the rows that define quotas, in the order of [`QuotaKind::ALL`].
 pub fn quota_rows() -> impl Iterator<Item = &'static LimitRow> {
-    QuotaKind::ALL.into_iter().map(row_of)
+    QuotaKind::ALL.into_iter().map(quota_row)
 }
 
 /// Returns the row that defines this quota.
-pub(super) fn row_of(kind: QuotaKind) -> &'static LimitRow {
+pub(super) fn quota_row(kind: QuotaKind) -> &'static LimitRow {
     LIMITS.iter().find(|row| row.quota() == Some(kind)).expect("each quota is a limit")
 }
 
@@ -185,11 +189,11 @@ impl LimitRow {
     }
 
     /// Returns this limit's value in `limits`. 0 means unlimited.
-    pub fn of(&self, limits: &Limits) -> u64 {
-        *self.value(&mut limits.clone())
+    pub fn get(&self, limits: &Limits) -> u64 {
+        *self.value_mut(&mut limits.clone())
     }
 
-    fn value<'a>(&self, limits: &'a mut Limits) -> &'a mut u64 {
+    fn value_mut<'a>(&self, limits: &'a mut Limits) -> &'a mut u64 {
         match self.field {
             Field::Own(field) => field(limits),
             Field::Quota(kind) => &mut limits.quotas[usize::from(kind.number())],
@@ -202,13 +206,13 @@ impl LimitRow {
     }
 
     /// Returns the name under which a monetary limit is accepted in dollars, or `None` for other limits.
-    pub fn in_dollars(&self) -> Option<String> {
+    pub fn usd_name(&self) -> Option<String> {
         self.name.strip_suffix("_nano_usd").map(|name| format!("{name}_usd"))
     }
 
     /// Returns the kind of scheduled limit that covers this limit. Returns `None` for session limits, which are fixed
     /// when a session starts.
-    pub fn by_time(&self) -> Option<TimedKind> {
+    pub fn timed_kind(&self) -> Option<TimedKind> {
         match self.name {
             "rps" | "rpm" | "burst_requests" => Some(TimedKind::Requests),
             "tpm" | "burst_tokens" => Some(TimedKind::Tokens),
@@ -221,13 +225,13 @@ impl LimitRow {
 
     /// Sets this limit's value in `limits`.
     pub(super) fn set(&self, limits: &mut Limits, value: u64) {
-        *self.value(limits) = value;
+        *self.value_mut(limits) = value;
     }
 }
 
 /// Returns the SQL columns of the limits, in the order of [`Limits::values`].
-pub(super) fn columns() -> [&'static str; VALUES] {
-    let mut columns = [""; VALUES];
+pub(super) fn columns() -> [&'static str; VALUE_COUNT] {
+    let mut columns = [""; VALUE_COUNT];
     for (place, column) in columns.iter_mut().enumerate() {
         *column = row_at(place).map_or("soft_quotas", |row| row.column);
     }
@@ -237,8 +241,8 @@ pub(super) fn columns() -> [&'static str; VALUES] {
 /// Returns the row for the value at this index of a stored record, or `None` for the soft quota bit set.
 pub(super) fn row_at(place: usize) -> Option<&'static LimitRow> {
     match place {
-        SOFT_AT => None,
-        place if place < SOFT_AT => LIMITS.get(place),
+        SOFT_INDEX => None,
+        place if place < SOFT_INDEX => LIMITS.get(place),
         place => LIMITS.get(place - 1),
     }
 }
@@ -251,9 +255,9 @@ mod tests {
     fn each_row_has_a_distinct_field_and_stored_values_keep_their_positions() {
         let mut limits = Limits::default();
         LIMITS.iter().zip(1..).for_each(|(row, value)| row.set(&mut limits, value));
-        assert!(LIMITS.iter().map(|row| row.of(&limits)).eq(1..=28));
+        assert!(LIMITS.iter().map(|row| row.get(&limits)).eq(1..=28));
         assert!(limits.values().into_iter().eq((1..=10).chain([0]).chain(11..=28)));
-        assert_eq!(Limits::of_values(limits.values()), limits);
+        assert_eq!(Limits::from_values(limits.values()), limits);
         assert_eq!(
             columns()[5..12],
             [

@@ -1,6 +1,6 @@
 //! The configured limits of a key, user or team, and their conversion to the ledger's form.
 
-use super::limit_table::{LIMITS, LimitRow, SOFT_AT, VALUES, row_at};
+use super::limit_table::{LIMITS, LimitRow, SOFT_INDEX, VALUE_COUNT, row_at};
 use super::soft_quotas::{SoftQuotas, quota_name};
 use super::store::StoreError;
 use super::time_zone::ZoneName;
@@ -72,13 +72,13 @@ pub struct LimitsChange {
 
 impl Limits {
     /// Returns the values in storage order. The index of a value never changes.
-    pub(super) fn values(&self) -> [u64; VALUES] {
-        std::array::from_fn(|place| row_at(place).map_or(self.soft_quotas.bits(), |row| row.of(self)))
+    pub(super) fn values(&self) -> [u64; VALUE_COUNT] {
+        std::array::from_fn(|place| row_at(place).map_or(self.soft_quotas.bits(), |row| row.get(self)))
     }
 
     /// Builds limits from values in storage order.
-    pub(super) fn of_values(values: [u64; VALUES]) -> Self {
-        let mut limits = Self { soft_quotas: SoftQuotas::of_bits(values[SOFT_AT]), ..Self::default() };
+    pub(super) fn from_values(values: [u64; VALUE_COUNT]) -> Self {
+        let mut limits = Self { soft_quotas: SoftQuotas::from_bits(values[SOFT_INDEX]), ..Self::default() };
         for (place, value) in values.into_iter().enumerate() {
             row_at(place).into_iter().for_each(|row| row.set(&mut limits, value));
         }
@@ -92,15 +92,15 @@ impl Limits {
 
     /// Returns these limits with one quota replaced.
     #[must_use]
-    pub fn with(mut self, kind: QuotaKind, most: u64) -> Self {
+    pub fn with_quota(mut self, kind: QuotaKind, most: u64) -> Self {
         self.quotas[usize::from(kind.number())] = most;
         self
     }
 
-    fn for_ledger(&self) -> Quotas {
+    fn ledger_quotas(&self) -> Quotas {
         QuotaKind::ALL.into_iter().fold(Quotas::default(), |quotas, kind| {
             let soft = self.soft_quotas.has(kind);
-            quotas.with(kind, some(self.quota(kind)).map(|most| QuotaLimit { most, soft }))
+            quotas.with(kind, nonzero(self.quota(kind)).map(|most| QuotaLimit { most, soft }))
         })
     }
 
@@ -114,12 +114,12 @@ impl Limits {
         TenantLimits {
             scope,
             version,
-            requests: requests.map(|rate| bucket(rate, self.burst_requests, rate.burst_of_requests())),
-            tokens: some(self.tpm).map(|tpm| bucket(Rate::per_min(tpm), self.burst_tokens, tpm)),
-            concurrent: some(self.concurrency),
-            quotas: self.for_ledger(),
-            input_tokens: some(self.input_tpm).map(|tpm| bucket(Rate::per_min(tpm), 0, tpm)),
-            output_tokens: some(self.output_tpm).map(|tpm| bucket(Rate::per_min(tpm), 0, tpm)),
+            requests: requests.map(|rate| bucket(rate, self.burst_requests, rate.request_burst())),
+            tokens: nonzero(self.tpm).map(|tpm| bucket(Rate::per_min(tpm), self.burst_tokens, tpm)),
+            concurrent: nonzero(self.concurrency),
+            quotas: self.ledger_quotas(),
+            input_tokens: nonzero(self.input_tpm).map(|tpm| bucket(Rate::per_min(tpm), 0, tpm)),
+            output_tokens: nonzero(self.output_tpm).map(|tpm| bucket(Rate::per_min(tpm), 0, tpm)),
             clock: self.time_zone.clock(base::clock::wall_us()),
         }
     }
@@ -129,7 +129,7 @@ impl Limits {
     /// # Errors
     /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn check(&self) -> Result<(), StoreError> {
-        if let Some(row) = LIMITS.iter().find(|row| row.of(self) > LIMIT_MAX) {
+        if let Some(row) = LIMITS.iter().find(|row| row.get(self) > LIMIT_MAX) {
             return Err(StoreError::invalid(
                 row.name,
                 format!("The limit `{}` must be at most {LIMIT_MAX}.", row.name),
@@ -167,7 +167,7 @@ impl Limits {
 impl Serialize for Limits {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
-        LIMITS.iter().try_for_each(|row| map.serialize_entry(row.name, &row.of(self)))?;
+        LIMITS.iter().try_for_each(|row| map.serialize_entry(row.name, &row.get(self)))?;
         map.serialize_entry("soft_quotas", &self.soft_quotas)?;
         if !self.time_zone.is_none() {
             map.serialize_entry("time_zone", &self.time_zone)?;
@@ -184,7 +184,7 @@ impl LimitsChange {
     }
 
     /// Returns the limits that the update specifies, with their values.
-    pub(super) fn named(&self) -> impl Iterator<Item = (&'static LimitRow, u64)> + '_ {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static LimitRow, u64)> + '_ {
         LIMITS.iter().zip(self.values).filter_map(|(row, value)| Some((row, value?)))
     }
 
@@ -198,19 +198,19 @@ impl LimitsChange {
     }
 
     /// Returns the kinds of scheduled limits that correspond to the limits in this update.
-    pub fn by_time(&self) -> BTreeSet<TimedKind> {
+    pub fn timed_kinds(&self) -> BTreeSet<TimedKind> {
         let named = LIMITS.iter().zip(self.values).filter(|(_, value)| value.is_some());
-        named.filter_map(|(row, _)| row.by_time()).collect()
+        named.filter_map(|(row, _)| row.timed_kind()).collect()
     }
 
     /// Returns whether all limits in this update are quotas.
-    pub fn is_of_quotas(&self) -> bool {
+    pub fn has_only_quotas(&self) -> bool {
         LIMITS.iter().zip(self.values).all(|(row, value)| row.quota().is_some() || value.is_none())
     }
 
     /// Applies the update and returns the new limits. Removing a rate limit also removes its burst, and removing a
     /// quota also removes its soft flag.
-    pub fn over(&self, now: Limits) -> Limits {
+    pub fn apply_to(&self, now: Limits) -> Limits {
         let mut then = Limits {
             soft_quotas: self.soft_quotas.unwrap_or(now.soft_quotas),
             time_zone: self.time_zone.unwrap_or(now.time_zone),
@@ -228,7 +228,7 @@ impl LimitsChange {
             then.rpm = 0;
         }
         if self.soft_quotas.is_none() {
-            then.soft_quotas = SoftQuotas::of(now.soft_quotas.iter().filter(|&kind| then.quota(kind) > 0));
+            then.soft_quotas = SoftQuotas::from_kinds(now.soft_quotas.iter().filter(|&kind| then.quota(kind) > 0));
         }
         if then.rps == 0 && then.rpm == 0 && self.get("burst_requests").is_none() {
             then.burst_requests = 0;
@@ -240,12 +240,12 @@ impl LimitsChange {
     }
 }
 
-fn some(limit: u64) -> Option<u64> {
+fn nonzero(limit: u64) -> Option<u64> {
     (limit > 0).then_some(limit)
 }
 
 fn bucket(rate: Rate, burst: u64, default: u64) -> BucketLimit {
-    BucketLimit { rate, burst: some(burst).unwrap_or(default).max(1) }
+    BucketLimit { rate, burst: nonzero(burst).unwrap_or(default).max(1) }
 }
 
 #[cfg(test)]
@@ -265,7 +265,7 @@ mod tests {
     fn limits_become_buckets_and_zero_is_unlimited() {
         let none = Limits::default();
         assert!(none.tenant(SCOPE, 1).is_unlimited());
-        let ten = Limits { rps: 10, ..none }.with(QuotaWindow::Day.tokens(), 1_000).tenant(SCOPE, 7);
+        let ten = Limits { rps: 10, ..none }.with_quota(QuotaWindow::Day.tokens(), 1_000).tenant(SCOPE, 7);
         assert_eq!(ten.requests, Some(BucketLimit { rate: Rate::per_sec(10), burst: 10 }));
         assert_eq!(
             (ten.scope, ten.version, ten.quotas.get(QuotaWindow::Day.tokens()), ten.concurrent),
@@ -281,19 +281,19 @@ mod tests {
     #[test]
     fn a_change_keeps_omitted_limits_and_one_rate_unit_replaces_the_other() {
         let now = Limits { rps: 10, burst_requests: 20, tpm: 600, burst_tokens: 700, ..Limits::default() };
-        assert_eq!(LimitsChange::default().over(now), now);
-        let per_minute = change(&[("rpm", 60)]).over(now);
+        assert_eq!(LimitsChange::default().apply_to(now), now);
+        let per_minute = change(&[("rpm", 60)]).apply_to(now);
         assert_eq!((per_minute.rps, per_minute.rpm, per_minute.burst_requests), (0, 60, 20));
-        let none = change(&[("rps", 0), ("tpm", 0)]).over(now);
+        let none = change(&[("rps", 0), ("tpm", 0)]).apply_to(now);
         assert_eq!(none, Limits::default());
-        let soft = SoftQuotas::of([QuotaWindow::Day.tokens()]);
+        let soft = SoftQuotas::from_kinds([QuotaWindow::Day.tokens()]);
         let warned = LimitsChange { soft_quotas: Some(soft), ..change(&[("tokens_per_day", 5)]) };
-        let warned = warned.over(Limits::default());
+        let warned = warned.apply_to(Limits::default());
         assert_eq!(
             warned.tenant(SCOPE, 1).quotas.get(QuotaWindow::Day.tokens()),
             Some(QuotaLimit { most: 5, soft: true })
         );
-        let gone = change(&[("tokens_per_day", 0)]).over(warned);
+        let gone = change(&[("tokens_per_day", 0)]).apply_to(warned);
         assert_eq!(gone, Limits::default());
         let nothing = Limits { soft_quotas: soft, ..Limits::default() };
         assert!(matches!(nothing.check(), Err(StoreError::Invalid { field: "soft_quotas", .. })));

@@ -2,7 +2,7 @@
 //!
 //! A burst therefore needs only a few connections and round trips, and a single query is sent immediately.
 
-use super::breaker::Down;
+use super::breaker::StoreDown;
 use crate::db::KEY_QUERIES_MAX;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -14,39 +14,39 @@ use tokio::sync::oneshot;
 pub(super) const BATCH_MAX: usize = 512;
 
 /// A queue that batches queries of type `Q`, each of which has a response of type `A`.
-pub(super) struct Batches<Q, A> {
+pub(super) struct QueryBatcher<Q, A> {
     state: Mutex<State<Q, A>>,
 }
 
 struct State<Q, A> {
-    waiting: VecDeque<Waiting<Q, A>>,
+    waiting: VecDeque<PendingQuery<Q, A>>,
     running: usize,
 }
 
-type Waiting<Q, A> = (Q, oneshot::Sender<Result<A, Down>>);
+type PendingQuery<Q, A> = (Q, oneshot::Sender<Result<A, StoreDown>>);
 
-impl<Q, A> Default for Batches<Q, A> {
+impl<Q, A> Default for QueryBatcher<Q, A> {
     fn default() -> Self {
         Self { state: Mutex::new(State { waiting: VecDeque::new(), running: 0 }) }
     }
 }
 
-impl<Q, A> fmt::Debug for Batches<Q, A> {
+impl<Q, A> fmt::Debug for QueryBatcher<Q, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Batches").field("waiting", &self.state.lock().waiting.len()).finish_non_exhaustive()
     }
 }
 
-impl<Q: Send + 'static, A: Send + 'static> Batches<Q, A> {
+impl<Q: Send + 'static, A: Send + 'static> QueryBatcher<Q, A> {
     /// Submits one query and waits for its response. `ask` runs a whole batch and returns the responses in order. A
     /// running batch continues even if its waiters are canceled.
-    pub(super) async fn ask<F>(
+    pub(super) async fn submit<F>(
         self: &Arc<Self>,
         question: Q,
         ask: impl Fn(Vec<Q>) -> F + Send + 'static,
-    ) -> Result<A, Down>
+    ) -> Result<A, StoreDown>
     where
-        F: Future<Output = Result<Vec<A>, Down>> + Send + 'static,
+        F: Future<Output = Result<Vec<A>, StoreDown>> + Send + 'static,
     {
         let (answerer, answer) = oneshot::channel();
         if let Some(mut turn) = self.add(question, answerer) {
@@ -59,16 +59,20 @@ impl<Q: Send + 'static, A: Send + 'static> Batches<Q, A> {
                 }
             });
         }
-        answer.await.unwrap_or(Err(Down { was_asked: true }))
+        answer.await.unwrap_or(Err(StoreDown { was_asked: true }))
     }
 
     /// Enqueues a query. Returns a permit to run batches if one is available.
-    fn add(self: &Arc<Self>, question: Q, answerer: oneshot::Sender<Result<A, Down>>) -> Option<Turn<Q, A>> {
+    fn add(
+        self: &Arc<Self>,
+        question: Q,
+        answerer: oneshot::Sender<Result<A, StoreDown>>,
+    ) -> Option<BatchPermit<Q, A>> {
         let mut state = self.state.lock();
         state.waiting.push_back((question, answerer));
         let is_free = state.running < KEY_QUERIES_MAX;
         state.running += usize::from(is_free);
-        is_free.then(|| Turn { batches: Arc::clone(self), is_over: false })
+        is_free.then(|| BatchPermit { batches: Arc::clone(self), is_over: false })
     }
 }
 
@@ -78,15 +82,15 @@ fn send_each<A>(tellers: Vec<oneshot::Sender<A>>, answers: impl Iterator<Item = 
 }
 
 /// A permit to run batches, one after another.
-struct Turn<Q, A> {
-    batches: Arc<Batches<Q, A>>,
+struct BatchPermit<Q, A> {
+    batches: Arc<QueryBatcher<Q, A>>,
     is_over: bool,
 }
 
 /// The queries of one batch and the channels for their responses.
-type Batch<Q, A> = (Vec<Q>, Vec<oneshot::Sender<Result<A, Down>>>);
+type Batch<Q, A> = (Vec<Q>, Vec<oneshot::Sender<Result<A, StoreDown>>>);
 
-impl<Q, A> Turn<Q, A> {
+impl<Q, A> BatchPermit<Q, A> {
     /// Returns the next batch. If the queue is empty, releases the permit under the same lock, so that the next query
     /// can acquire it.
     fn next(&mut self) -> Option<Batch<Q, A>> {
@@ -103,7 +107,7 @@ impl<Q, A> Turn<Q, A> {
     }
 }
 
-impl<Q, A> Drop for Turn<Q, A> {
+impl<Q, A> Drop for BatchPermit<Q, A> {
     fn drop(&mut self) {
         if !self.is_over {
             // The task was interrupted before it released the permit.
@@ -119,7 +123,7 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_lookups_share_few_queries_and_each_gets_its_own_result() {
-        let batches = Arc::new(Batches::default());
+        let batches = Arc::new(QueryBatcher::default());
         let asked = Arc::new(AtomicUsize::new(0));
         let answers: Vec<_> = (0..10_000u32)
             .map(|number| {
@@ -134,7 +138,7 @@ mod tests {
                             Ok(numbers.into_iter().map(|number| number + 1).collect())
                         }
                     };
-                    batches.ask(number, ask).await
+                    batches.submit(number, ask).await
                 })
             })
             .collect();
@@ -148,13 +152,13 @@ mod tests {
 
     #[tokio::test]
     async fn cancelled_and_failed_lookups_leak_nothing() {
-        let batches = Arc::new(Batches::<u8, u8>::default());
-        let never = |_| async { std::future::pending::<Result<Vec<u8>, Down>>().await };
-        let hanging = tokio::time::timeout(std::time::Duration::from_millis(5), batches.ask(1, never));
+        let batches = Arc::new(QueryBatcher::<u8, u8>::default());
+        let never = |_| async { std::future::pending::<Result<Vec<u8>, StoreDown>>().await };
+        let hanging = tokio::time::timeout(std::time::Duration::from_millis(5), batches.submit(1, never));
         assert!(hanging.await.is_err());
-        let down = Down { was_asked: true };
-        assert_eq!(batches.ask(2, |_| async { panic!("on purpose") }).await, Err(down));
-        assert_eq!(batches.ask(3, move |_| async move { Err(down) }).await, Err(down));
-        assert_eq!(batches.ask(4, |all| async { Ok(all) }).await, Ok(4));
+        let down = StoreDown { was_asked: true };
+        assert_eq!(batches.submit(2, |_| async { panic!("on purpose") }).await, Err(down));
+        assert_eq!(batches.submit(3, move |_| async move { Err(down) }).await, Err(down));
+        assert_eq!(batches.submit(4, |all| async { Ok(all) }).await, Ok(4));
     }
 }

@@ -15,13 +15,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The number of keys that each query of a refresh reads.
-const PAGE: u64 = 2_000;
+const PAGE_SIZE: u64 = 2_000;
 /// The delay before a failed refresh is retried.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The reason why a snapshot could not be taken.
 #[derive(Debug, thiserror::Error)]
-enum NotTaken {
+enum SnapshotError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("failed to write the API key snapshot: {0}")]
@@ -86,15 +86,15 @@ impl Probe for RedisProbe<'_> {
 }
 
 /// The store's latest change number at the start of each of the last two snapshots.
-type Covered = [Option<u64>; 2];
+type SnapshotWatermarks = [Option<u64>; 2];
 
 /// Starts refreshing the snapshot. The interval has jitter, so that nodes do not all read the keys at the same time.
 pub(super) fn start_snapshots(jobs: &Jobs, layers: Arc<Layers>, every: Duration) {
     jobs.supervise(Job::new("key-snapshot").needs_database(), layers, move |layers, reporter| {
         Box::pin(async move {
-            let mut covered = Covered::default();
+            let mut covered = SnapshotWatermarks::default();
             loop {
-                let mut pause = AGAIN.min(every);
+                let mut pause = RETRY_DELAY.min(every);
                 if reporter.may_run() {
                     let refreshed = refresh(layers, &mut covered).await;
                     reporter.report(&refreshed);
@@ -108,7 +108,7 @@ pub(super) fn start_snapshots(jobs: &Jobs, layers: Arc<Layers>, every: Duration)
     });
 }
 
-async fn refresh(layers: &Layers, covered: &mut Covered) -> Result<(), NotTaken> {
+async fn refresh(layers: &Layers, covered: &mut SnapshotWatermarks) -> Result<(), SnapshotError> {
     let Some(path) = layers.snapshot_path.clone() else { return Ok(()) };
     let taken = wall_us();
     let last_change = Some(layers.durable.last_change().await?);
@@ -121,7 +121,7 @@ async fn refresh(layers: &Layers, covered: &mut Covered) -> Result<(), NotTaken>
     let mut builder = Builder::default();
     let mut after: Option<KeyHash> = None;
     loop {
-        let page = layers.durable.in_force(after.as_ref(), PAGE).await?;
+        let page = layers.durable.active_keys(after.as_ref(), PAGE_SIZE).await?;
         let Some((last, ..)) = page.last() else { break };
         after = Some(*last);
         for (hash, record, previous) in page {

@@ -44,9 +44,9 @@ pub use admin_settings::AdminSettings;
 pub use caller::{Caller, CallerDetails, ModelPatterns, Tier};
 pub use counts::LookupCounts;
 pub use delegation::Delegation;
-pub use federated::{Issuers, KeyExpiry, SignInRejection, Vouched};
+pub use federated::{FederatedIdentity, KeyExpiry, SignInRejection, TokenVerifier};
 pub use key::{Key, KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, Source};
-pub use layers::Verdicts;
+pub use layers::LedgerView;
 pub use limit_table::{LIMITS, LimitRow, quota_rows};
 pub use limits::{LIMIT_MAX, Limits, LimitsChange};
 pub use model_quotas::ModelQuotas;
@@ -59,24 +59,24 @@ pub use secret::{KeyHash, Secret};
 pub use session_limits::SessionTerms;
 pub use soft_quotas::{SoftQuotas, parse_quota, quota_name};
 pub use store::{
-    Actor, AuditEvent, ListPage, ListPriceSetting, Once, PAGE, Profile, StoreError, StoredPrice, Taken, TakenKey,
-    TakenOwner,
+    Actor, AuditEvent, IdempotentRequest, ImportEntry, ImportedKey, ImportedOwner, ListPage, ListPriceSetting,
+    PAGE_SIZE, Profile, StoreError, StoredPrice,
 };
 pub use time_zone::ZoneName;
 
 pub use key::{hashed_origin, parse_id};
-pub use report_queue::Size;
-pub use store::{DayUse, Extra, LedgerChange, ModelsOwner, OutboxRow, OutsideChange};
-pub use tag::{TAG_CHARS_MAX, WrongTag, read_tag};
+pub use report_queue::ReportSize;
+pub use store::{DailyUsage, ExternalChange, LedgerChange, ModelQuotaOwner, OutboxRow, QuotaIncrease};
+pub use tag::{InvalidTag, TAG_CHARS_MAX, read_tag};
 
 use crate::db::{Database, DatabaseError, Schema};
 use breaker::Breaker;
 use cache::{Cache, CacheVerdict};
-use federated::Tokens;
+use federated::TokenCache;
 use futures_util::future::BoxFuture;
 use gateway_config::{KeyMode, RedisServers};
 use jobs::Jobs;
-use layers::{Answer, Layers, jittered};
+use layers::{LayerResult, Layers, jittered};
 use ledger::model::{BucketLimit, Priority, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, TenantLimits};
 use parking_lot::RwLock;
 use redis::Redis;
@@ -89,20 +89,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::Store;
 
-const ASK_AGAIN_MAX: usize = 3;
+const REQUERIES_MAX: usize = 3;
 /// The time for which Redis can be unresponsive before it counts as down. The breaker adds an allowance for the measured round trip.
-const REDIS_MAX: Duration = Duration::from_millis(50);
+const REDIS_TIMEOUT: Duration = Duration::from_millis(50);
 /// The time for which PostgreSQL can be unresponsive before it counts as down. The breaker adds an allowance for the
 /// measured round trip.
-const SQL_MAX: Duration = Duration::from_millis(150);
+const SQL_TIMEOUT: Duration = Duration::from_millis(150);
 /// The time for which the embedded database can be unresponsive. It is generous because there is no remote machine that
 /// could hang, only a disk that can be slow.
-const EMBEDDED_MAX: Duration = Duration::from_secs(5);
+const SQLITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that a lookup waits while the stores are still responding to other queries.
-const LOOKUP_MAX: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const LOOKUP_STEPS: u32 = 20;
 /// The time for which a result from stale memory or the snapshot is cached before the stores are queried again.
-const UNCONFIRMED_US: u64 = 1_000_000;
+const STALE_TTL_US: u64 = 1_000_000;
 
 /// The tier of an unverified key under `fail_open`. The next constants limit such a key's tokens per request, its
 /// tokens per day, and the requests per second from its client's address.
@@ -166,14 +166,14 @@ struct Inner {
     cache: Cache,
     layers: Arc<Layers>,
     mode: KeyMode,
-    tokens: Tokens,
-    payers: payers::Payers,
+    tokens: TokenCache,
+    payers: payers::PayerCache,
     jobs: Jobs,
 }
 
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").field("remembered", &self.remembered()).finish_non_exhaustive()
+        f.debug_struct("Identity").field("remembered", &self.cached_count()).finish_non_exhaustive()
     }
 }
 
@@ -218,12 +218,13 @@ impl Identity {
                 None => None,
             };
             let database =
-                Database::open_as(&options.database_url, Schema::GATEWAY, snapshot.is_some(), &options.jobs).await?;
+                Database::open_for_node(&options.database_url, Schema::GATEWAY, snapshot.is_some(), &options.jobs)
+                    .await?;
             let layers = Arc::new(Layers {
-                redis: redis.map(|redis| (redis, Breaker::new("redis", REDIS_MAX))),
+                redis: redis.map(|redis| (redis, Breaker::new("redis", REDIS_TIMEOUT))),
                 redis_refused: AtomicBool::new(false),
                 durable: Store::new(database.clone()),
-                sql: Breaker::new("database", if embedded { EMBEDDED_MAX } else { SQL_MAX }),
+                sql: Breaker::new("database", if embedded { SQLITE_TIMEOUT } else { SQL_TIMEOUT }),
                 snapshot: RwLock::new(Arc::new(snapshot.unwrap_or_default())),
                 snapshot_path: options.snapshot,
                 verdicts: OnceLock::new(),
@@ -247,8 +248,8 @@ impl Identity {
                     cache: Cache::new(options.keys_in_memory),
                     layers,
                     mode: options.mode,
-                    tokens: Tokens::default(),
-                    payers: payers::Payers::default(),
+                    tokens: TokenCache::default(),
+                    payers: payers::PayerCache::default(),
                     jobs: options.jobs,
                 }),
             })
@@ -261,7 +262,7 @@ impl Identity {
     }
 
     /// Attaches the ledger, whose revocations and limits take precedence over every store from now on.
-    pub fn attach(&self, verdicts: Arc<dyn Verdicts>) {
+    pub fn attach(&self, verdicts: Arc<dyn LedgerView>) {
         // Attaching a second ledger would be a wiring mistake, so the first ledger is kept.
         let _ = self.inner.layers.verdicts.set(verdicts);
         self.drop_revoked();
@@ -271,7 +272,7 @@ impl Identity {
     /// has a new revocation or newer limits.
     pub fn drop_revoked(&self) {
         let layers = &self.inner.layers;
-        self.inner.cache.sift(|hash, caller| {
+        self.inner.cache.invalidate_with(|hash, caller| {
             let scopes = [
                 Some(Scope { kind: ScopeKind::Key, id: caller.key_id }),
                 caller.user.map(|id| Scope { kind: ScopeKind::User, id }),
@@ -295,15 +296,15 @@ impl Identity {
 
     /// Looks up a key in memory only. Returns `None` if [`Identity::lookup`] must query a store.
     pub fn lookup_cached(&self, presented: &str) -> Option<Lookup> {
-        let hash = match KeyHash::of_well_formed(presented) {
+        let hash = match KeyHash::from_well_formed(presented) {
             Some(hash) => hash,
-            None if federated::is_token(presented) => match self.inner.tokens.key_of(presented)? {
+            None if federated::is_token(presented) => match self.inner.tokens.key_hash(presented)? {
                 Ok(key) => key,
                 Err(why) => return Some(Err(why)),
             },
             None => return Some(Err(LookupError::Unknown)),
         };
-        self.in_memory(&hash)
+        self.lookup_in_memory(&hash)
     }
 
     /// Resolves a presented key to its caller, checking memory first. The future can safely be dropped.
@@ -311,9 +312,9 @@ impl Identity {
     /// # Errors
     /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup(&self, presented: &str) -> Lookup {
-        let hash = match KeyHash::of_well_formed(presented) {
+        let hash = match KeyHash::from_well_formed(presented) {
             Some(hash) => hash,
-            None if federated::is_token(presented) => match self.inner.tokens.key_of(presented) {
+            None if federated::is_token(presented) => match self.inner.tokens.key_hash(presented) {
                 Some(key) => key?,
                 None => return self.lookup_token(presented).await,
             },
@@ -327,14 +328,14 @@ impl Identity {
     /// # Errors
     /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup_hash(&self, hash: KeyHash) -> Lookup {
-        if let Some(answer) = self.in_memory(&hash) {
+        if let Some(answer) = self.lookup_in_memory(&hash) {
             return answer;
         }
-        self.look_further(hash).await
+        self.lookup_uncached(hash).await
     }
 
     /// Queries the stores for a key that is not in memory.
-    fn look_further(&self, hash: KeyHash) -> BoxFuture<'_, Lookup> {
+    fn lookup_uncached(&self, hash: KeyHash) -> BoxFuture<'_, Lookup> {
         Box::pin(async move {
             LookupCounts::add(&self.counts().lru_miss);
             let Inner { cache, layers, .. } = &*self.inner;
@@ -342,18 +343,18 @@ impl Identity {
             let flight = cache.join(hash);
             let answer = tokio::select! {
                 biased;
-                answer = flight.answer(self.ask(hash)) => Some(answer),
-                () = breaker::steps(self.allow_for_distance(LOOKUP_MAX), LOOKUP_STEPS) => None,
+                answer = flight.run_or_wait(self.query_stores(hash)) => Some(answer),
+                () = breaker::sleep_in_steps(self.allow_for_distance(LOOKUP_TIMEOUT), LOOKUP_STEPS) => None,
             };
             let waited_us = base::clock::boot_us().saturating_sub(began_us);
             layers.counts.waited_us_max.fetch_max(waited_us, Ordering::Relaxed);
-            answer.unwrap_or_else(|| layers.without_stores(&hash, cache, cache.since()).and_then(cache::in_force))
+            answer.unwrap_or_else(|| layers.lookup_offline(&hash, cache, cache.epoch()).and_then(cache::check_expiry))
         })
     }
 
     /// Returns a restricted caller for a key that cannot be verified, or `None` under `fail_closed`. Counts the request
     /// in the lookup metrics.
-    pub fn unchecked(&self, presented: &str, client: Option<IpAddr>) -> Option<Arc<Caller>> {
+    pub fn fail_open_caller(&self, presented: &str, client: Option<IpAddr>) -> Option<Arc<Caller>> {
         if self.inner.mode == KeyMode::FailClosed {
             LookupCounts::add(&self.counts().mode_closed);
             return None;
@@ -398,12 +399,12 @@ impl Identity {
 
     /// Evicts a key from memory immediately. Results of store queries that started before this call are not cached
     /// either.
-    pub fn forget(&self, key: &KeyHash) {
-        self.inner.cache.forget(key);
+    pub fn evict(&self, key: &KeyHash) {
+        self.inner.cache.evict(key);
     }
 
     /// Returns the number of callers in memory. These callers can still be served while the stores are down.
-    pub fn remembered(&self) -> usize {
+    pub fn cached_count(&self) -> usize {
         self.inner.cache.len()
     }
 
@@ -430,8 +431,8 @@ impl Identity {
     }
 
     /// Returns the reason why Redis is currently unusable, or `None` if it is healthy or not configured.
-    pub fn redis_trouble(&self) -> Option<&'static str> {
-        self.inner.layers.redis_trouble()
+    pub fn redis_error(&self) -> Option<&'static str> {
+        self.inner.layers.redis_error()
     }
 
     /// Runs a database operation without a timeout, for as long as the database stays up.
@@ -452,7 +453,7 @@ impl Identity {
 
     /// Returns whether this node can serve at least some keys.
     pub fn can_serve(&self) -> bool {
-        let known = || self.remembered() > 0 || self.snapshot_size().0 > 0;
+        let known = || self.cached_count() > 0 || self.snapshot_size().0 > 0;
         !self.stores_are_down() || self.inner.mode == KeyMode::FailOpen || known()
     }
 
@@ -461,7 +462,7 @@ impl Identity {
         &self.inner.layers.counts
     }
 
-    fn in_memory(&self, hash: &KeyHash) -> Option<Lookup> {
+    fn lookup_in_memory(&self, hash: &KeyHash) -> Option<Lookup> {
         let answer = self.inner.cache.get(hash)?;
         LookupCounts::add(&self.counts().lru_hit);
         Some(answer)
@@ -469,23 +470,23 @@ impl Identity {
 
     /// Queries the stores and caches the result. Repeats the query a limited number of times if a key was invalidated
     /// in the meantime.
-    async fn ask(&self, hash: KeyHash) -> Lookup {
+    async fn query_stores(&self, hash: KeyHash) -> Lookup {
         let cache = &self.inner.cache;
         let layers = &self.inner.layers;
-        for _ in 1..ASK_AGAIN_MAX {
-            let since = cache.since();
-            let Answer { lookup, promote, is_unconfirmed } = layers.ask(&hash, cache, since).await;
+        for _ in 1..REQUERIES_MAX {
+            let since = cache.epoch();
+            let LayerResult { lookup, promote, is_unconfirmed } = layers.lookup(&hash, cache, since).await;
             let believed = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
-            if cache.remember(hash, since, &lookup, if is_unconfirmed { UNCONFIRMED_US } else { believed }) {
+            if cache.insert(hash, since, &lookup, if is_unconfirmed { STALE_TTL_US } else { believed }) {
                 if let Some(record) = promote {
                     let layers = Arc::clone(layers);
-                    tokio::spawn(async move { layers.promote(hash, record).await });
+                    tokio::spawn(async move { layers.cache_in_redis(hash, record).await });
                 }
-                return lookup.and_then(cache::in_force);
+                return lookup.and_then(cache::check_expiry);
             }
         }
-        let since = cache.since();
-        layers.ask(&hash, cache, since).await.lookup.and_then(cache::in_force)
+        let since = cache.epoch();
+        layers.lookup(&hash, cache, since).await.lookup.and_then(cache::check_expiry)
     }
 }
 

@@ -36,14 +36,16 @@ impl ModelQuotas {
     /// Returns the scope of the ledger tenant that tracks this group's usage.
     pub fn scope(&self, owner: Scope) -> Scope {
         let digest = Sha256::digest(self.models.join("\n"));
-        owner.of_models([digest[0], digest[1], digest[2]])
+        owner.for_models([digest[0], digest[1], digest[2]])
     }
 
     /// Returns the group's quotas as limits, with all other limits unset.
     pub fn limits(&self) -> Limits {
         let known = || self.quotas.iter().filter_map(|(name, quota)| Some((parse_quota("quota", name).ok()?, quota)));
-        let soft_quotas = SoftQuotas::of(known().filter(|(_, quota)| quota.soft).map(|(kind, _)| kind));
-        known().fold(Limits { soft_quotas, ..Limits::default() }, |limits, (kind, quota)| limits.with(kind, quota.most))
+        let soft_quotas = SoftQuotas::from_kinds(known().filter(|(_, quota)| quota.soft).map(|(kind, _)| kind));
+        known().fold(Limits { soft_quotas, ..Limits::default() }, |limits, (kind, quota)| {
+            limits.with_quota(kind, quota.most)
+        })
     }
 
     /// Returns the group's limits in the ledger's form, with the owner's time zone and version.
@@ -57,7 +59,7 @@ impl ModelQuotas {
     }
 
     /// Returns the time since which requests have counted against one of the group's quotas.
-    pub fn since(&self, kind: QuotaKind) -> Option<u64> {
+    pub fn counted_since(&self, kind: QuotaKind) -> Option<u64> {
         self.quotas.get(quota_name(kind)).map(|quota| quota.since)
     }
 }
@@ -80,10 +82,10 @@ pub(super) fn set(
         ));
     }
     let old = all.iter().position(|group| group.models == models).map(|at| all.remove(at)).unwrap_or_default();
-    let limits = asked.over(old.limits());
+    let limits = asked.apply_to(old.limits());
     limits.check()?;
     let quotas = QuotaKind::ALL.into_iter().filter(|kind| limits.quota(*kind) > 0).map(|kind| {
-        let since = old.since(kind).unwrap_or(now_wall_us);
+        let since = old.counted_since(kind).unwrap_or(now_wall_us);
         (
             quota_name(kind).to_owned(),
             ModelQuota { most: limits.quota(kind), soft: limits.soft_quotas.has(kind), since },
@@ -121,11 +123,11 @@ pub(super) fn normalize(models: &[String]) -> Vec<String> {
 }
 
 /// Encodes model groups for a column or a record. Returns `None` if there are no groups.
-pub(super) fn written(all: &[ModelQuotas]) -> Option<String> {
+pub(super) fn encode(all: &[ModelQuotas]) -> Option<String> {
     (!all.is_empty()).then(|| serde_json::to_string(all).expect("they are plain data"))
 }
 
 /// Decodes model groups from a column or a record. An empty string means no groups.
-pub(super) fn read(text: &str) -> Option<Vec<ModelQuotas>> {
+pub(super) fn decode(text: &str) -> Option<Vec<ModelQuotas>> {
     if text.is_empty() { Some(Vec::new()) } else { serde_json::from_str(text).ok() }
 }

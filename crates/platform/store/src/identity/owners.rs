@@ -2,12 +2,12 @@
 //! address or role.
 
 use super::admin_settings::{AdminSettings, PROFILE, Restrictions, SUSPENDED};
-use super::key::{PRIORITY_MAX, Source, check_models, check_name, check_tag, parse_id, suspended};
+use super::key::{PRIORITY_MAX, Source, check_models, check_name, check_tag, parse_id, suspension_time};
 use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
 use super::scopes::Role;
 use super::store::StoreError;
-use gateway_config::{AllowedIps, is_word};
+use gateway_config::{AllowedIps, is_host_label};
 use ledger::model::{Priority, Scope, ScopeKind};
 
 /// The maximum length of an email address (RFC 5321, 4.5.3.1.3).
@@ -45,7 +45,7 @@ pub struct MemberKeysChange {
 impl MemberKeysChange {
     /// Returns the settings that result from applying this update to `now`.
     #[must_use]
-    pub fn over(&self, now: MemberKeys) -> MemberKeys {
+    pub fn apply_to(&self, now: MemberKeys) -> MemberKeys {
         MemberKeys {
             profile: self.profile.clone().unwrap_or(now.profile),
             models: self.models.clone().unwrap_or(now.models),
@@ -200,13 +200,13 @@ impl NewOwner {
     ///
     /// # Errors
     /// Returns [`StoreError::Invalid`] for the first invalid field.
-    pub fn checked(mut self) -> Result<Self, StoreError> {
+    pub fn validate(mut self) -> Result<Self, StoreError> {
         check_name(&self.name)?;
-        self.email = self.email.map(|email| checked_email(&email)).transpose()?;
+        self.email = self.email.map(|email| normalize_email(&email)).transpose()?;
         self.limits.check()?;
         check_tag(&self.tag)?;
         check_models(&self.members.models)?;
-        self.regions = checked_regions(&self.regions)?;
+        self.regions = normalize_regions(&self.regions)?;
         if self.members.priority.is_some_and(|priority| priority.0 > PRIORITY_MAX) {
             return Err(StoreError::invalid(
                 "member_priority",
@@ -238,18 +238,18 @@ impl Owner {
 }
 
 impl OwnerChange {
-    pub(super) fn over(&self, now: NewOwner, wall_us: u64) -> NewOwner {
+    pub(super) fn apply_to(&self, now: NewOwner, wall_us: u64) -> NewOwner {
         NewOwner {
             kind: now.kind,
             name: self.name.clone().unwrap_or(now.name),
             email: self.email.clone().unwrap_or(now.email),
             role: self.role.unwrap_or(now.role),
             team: self.team.unwrap_or(now.team),
-            limits: self.limits.over(now.limits),
+            limits: self.limits.apply_to(now.limits),
             tag: self.tag.clone().unwrap_or(now.tag),
             profile: self.profile.clone().unwrap_or(now.profile),
-            suspended_at: suspended(self.suspended, now.suspended_at, wall_us),
-            members: self.members.over(now.members),
+            suspended_at: suspension_time(self.suspended, now.suspended_at, wall_us),
+            members: self.members.apply_to(now.members),
             regions: self.regions.clone().unwrap_or(now.regions),
             allowed_ips: self.allowed_ips.clone().unwrap_or(now.allowed_ips),
         }
@@ -281,15 +281,15 @@ impl OwnerRef {
     pub fn parse(text: &str) -> Self {
         match parse_id(text) {
             Some(id) => Self::Id(id),
-            None if checked_email(text).is_ok() => Self::Email(text.to_lowercase()),
+            None if normalize_email(text).is_ok() => Self::Email(text.to_lowercase()),
             None => Self::Name(text.to_owned()),
         }
     }
 }
 
-fn checked_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
+fn normalize_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
     let regions: Vec<String> = regions.iter().map(|region| region.trim().to_ascii_lowercase()).collect();
-    let is_one = |region: &String| is_word(region) && region.len() <= REGIONS_MAX && region != "global";
+    let is_one = |region: &String| is_host_label(region) && region.len() <= REGIONS_MAX && region != "global";
     match regions.len() <= REGIONS_MAX && regions.iter().all(is_one) {
         true => Ok(regions),
         false => Err(StoreError::invalid(
@@ -299,7 +299,7 @@ fn checked_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
     }
 }
 
-fn checked_email(email: &str) -> Result<String, StoreError> {
+fn normalize_email(email: &str) -> Result<String, StoreError> {
     let whole = email.chars().count() <= EMAIL_CHARS_MAX
         && !email.chars().any(|c| c.is_whitespace() || c.is_control() || ",;:<>()[]\\\"'".contains(c));
     match email.split_once('@') {
@@ -319,11 +319,11 @@ mod tests {
 
     #[test]
     fn an_email_address_is_lowercased_and_an_invalid_one_is_rejected() {
-        assert_eq!(checked_email("Ann.Lee+x@Example.COM").unwrap(), "ann.lee+x@example.com");
+        assert_eq!(normalize_email("Ann.Lee+x@Example.COM").unwrap(), "ann.lee+x@example.com");
         for wrong in ["", "a", "@b.c", "a@", "a b@c.d", "a@b..c", "a@b@c", "a@b.c,d@e.f", "a\n@b.c", "'a'@b.c"] {
-            assert!(matches!(checked_email(wrong), Err(StoreError::Invalid { field: "email", .. })), "{wrong:?}");
+            assert!(matches!(normalize_email(wrong), Err(StoreError::Invalid { field: "email", .. })), "{wrong:?}");
         }
-        assert!(checked_email(&format!("{}@b.c", "x".repeat(251))).is_err());
+        assert!(normalize_email(&format!("{}@b.c", "x".repeat(251))).is_err());
     }
 
     #[test]

@@ -20,13 +20,13 @@ use std::time::Duration;
 /// The header with which a member of several teams selects the team to bill.
 pub const TEAM_HEADER: &str = "x-tokligence-team";
 
-const REMEMBERED_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
+const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 /// The maximum length of a name in a request, which equals the maximum length of an email address.
 const NAME_BYTES_MAX: usize = 254;
 /// The maximum time that a request waits for the database. The measured distance to the database is added.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a missing or failed result is cached.
-const DOUBTED_US: u64 = 1_000_000;
+const NEGATIVE_TTL_US: u64 = 1_000_000;
 
 /// The reason why a request cannot be served for the end user or team that it specifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -78,7 +78,7 @@ impl From<Owner> for Payer {
 }
 
 #[derive(Clone)]
-struct Remembered {
+struct CachedPayer {
     payer: Option<Arc<Payer>>,
     fresh_until_boot_us: u64,
     /// Whether the database failed to respond. If so, it is not queried again for a short time, even if the ledger
@@ -88,19 +88,19 @@ struct Remembered {
 
 /// The cache of payers. End users are keyed by ID. Teams are keyed by a digest of the requesting key and the team name
 /// that it specified.
-pub(super) struct Payers(Mutex<LruCache<[u8; 16], Remembered>>);
+pub(super) struct PayerCache(Mutex<LruCache<[u8; 16], CachedPayer>>);
 
-impl Default for Payers {
+impl Default for PayerCache {
     fn default() -> Self {
         let mut known = LruCache::unbounded();
-        known.resize(REMEMBERED_MAX);
+        known.resize(CACHED_MAX);
         Self(Mutex::new(known))
     }
 }
 
-impl Payers {
+impl PayerCache {
     /// Marks a cached end user as stale, so that the user is reloaded from the database.
-    pub(super) fn doubt(&self, scope: Scope) {
+    pub(super) fn mark_stale(&self, scope: Scope) {
         if let Some(known) = self.0.lock().peek_mut(&scope.id) {
             known.fresh_until_boot_us = 0;
         }
@@ -113,7 +113,7 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`PayerError`] if the name is too long, or the end user is suspended or was removed.
-    pub async fn as_person(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
+    pub async fn caller_for_end_user(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
         let record = caller.details.record.as_deref();
         let name = name.trim();
         let Some((record, people)) = record.and_then(|record| Some((record, record.people.as_ref()?))) else {
@@ -127,9 +127,9 @@ impl Identity {
         }
         // Email addresses are case-insensitive, but IDs are not.
         let name = if name.contains('@') { name.to_lowercase() } else { name.to_owned() };
-        let hash = KeyHash::of(&format!("person {} {name}", hex::encode(record.id)));
-        let scope = Scope::named_person(std::array::from_fn(|at| hash.0[at]));
-        let found = self.payer(scope.id, ScopeKind::User, self.store().named_person(scope, record.id, &name)).await;
+        let hash = KeyHash::from_secret(&format!("person {} {name}", hex::encode(record.id)));
+        let scope = Scope::end_user(std::array::from_fn(|at| hash.0[at]));
+        let found = self.payer(scope.id, ScopeKind::User, self.store().ensure_end_user(scope, record.id, &name)).await;
         let user = match found.payer {
             Some(payer) if payer.is_refused => return Err(PayerError::PersonRefused),
             Some(payer) => payer.limits.clone(),
@@ -138,14 +138,14 @@ impl Identity {
             None => OwnerLimits { id: scope.id, limits: people.limits, ..OwnerLimits::default() },
         };
         let record = Record { user: Some(user), ..record.clone() };
-        self.inner.layers.judged(&hash, &record, caller.degraded).map_err(|_| PayerError::PersonRefused)
+        self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::PersonRefused)
     }
 
     /// Returns the caller acting as a member of one of its user's teams.
     ///
     /// # Errors
     /// Returns a [`PayerError`] if the key cannot bill this team.
-    pub async fn in_team(&self, caller: &Arc<Caller>, team: &str) -> Result<Arc<Caller>, PayerError> {
+    pub async fn caller_for_team(&self, caller: &Arc<Caller>, team: &str) -> Result<Arc<Caller>, PayerError> {
         let (Some(record), Some(user)) = (caller.details.record.as_deref(), caller.user) else {
             return Err(PayerError::NotMember);
         };
@@ -153,8 +153,8 @@ impl Identity {
             return Err(PayerError::TooLong);
         }
         // The cache key includes the versions, so that membership is checked again after the user leaves a team.
-        let hash = KeyHash::of(&format!("team {} {:?} {team}", hex::encode(record.id), &caller.versions[..2]));
-        let asked = self.store().paying_team(record.id, user, team.trim());
+        let hash = KeyHash::from_secret(&format!("team {} {:?} {team}", hex::encode(record.id), &caller.versions[..2]));
+        let asked = self.store().billing_team(record.id, user, team.trim());
         let found = self.payer(std::array::from_fn(|at| hash.0[at]), ScopeKind::Team, asked).await;
         let payer = match found.payer {
             Some(payer) if Some(payer.limits.id) == caller.team => return Ok(caller.clone()),
@@ -170,7 +170,7 @@ impl Identity {
             team: Some(payer.limits.clone()),
             ..record.clone()
         };
-        self.inner.layers.judged(&hash, &record, caller.degraded).map_err(|_| PayerError::NotMember)
+        self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::NotMember)
     }
 
     /// Returns a payer from the cache, unless the entry is stale or the ledger has a newer version. Otherwise, queries
@@ -180,7 +180,7 @@ impl Identity {
         place: [u8; 16],
         kind: ScopeKind,
         ask: impl Future<Output = Result<Option<Owner>, StoreError>> + Send,
-    ) -> Remembered {
+    ) -> CachedPayer {
         let layers = &self.inner.layers;
         let payers = &self.inner.payers;
         let is_changed = |payer: &Arc<Payer>| {
@@ -196,7 +196,7 @@ impl Identity {
         {
             return known.clone();
         }
-        let within = self.allow_for_distance(ANSWER_WITHIN);
+        let within = self.allow_for_distance(QUERY_TIMEOUT);
         let (payer, is_guess) = match tokio::time::timeout(within, Box::pin(self.read(ask))).await {
             Ok(Ok(owner)) => (owner.map(|owner| Arc::new(Payer::from(owner))), false),
             Ok(Err(error)) => {
@@ -206,8 +206,8 @@ impl Identity {
             Err(_) => (known.and_then(|known| known.payer), true),
         };
         let believed_us = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
-        let fresh_us = if is_guess || payer.is_none() { DOUBTED_US } else { believed_us };
-        let found = Remembered { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_guess };
+        let fresh_us = if is_guess || payer.is_none() { NEGATIVE_TTL_US } else { believed_us };
+        let found = CachedPayer { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_guess };
         payers.0.lock().put(place, found.clone());
         found
     }

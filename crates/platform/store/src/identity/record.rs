@@ -4,7 +4,7 @@
 //! record or one with an unsupported version counts as a miss, and the next layer is queried.
 
 use super::caller::{Caller, CallerDetails, ModelPatterns, Tier};
-use super::limit_table::VALUES;
+use super::limit_table::VALUE_COUNT;
 use super::limits::Limits;
 use super::model_quotas::{self, ModelQuotas};
 use super::scopes::{Role, Scopes};
@@ -22,13 +22,13 @@ use std::sync::Arc;
 const VERSION: u8 = 4;
 /// The version of a record with per-model quotas, team models, team regions or end users. Earlier builds must not serve
 /// such a key without these settings.
-const VERSION_WITH_MORE: u8 = 5;
+const VERSION_EXTENDED: u8 = 5;
 /// The version of a record with IP allow-lists. Earlier releases must not serve such a key without these lists.
 const VERSION_WITH_IPS: u8 = 6;
 const OLDEST_VERSION: u8 = 2;
 
 /// The position of the time zone, which follows all limit values.
-const ZONE_AT: usize = VALUES;
+const ZONE_INDEX: usize = VALUE_COUNT;
 
 /// An active key as it is held in the stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,14 +49,14 @@ pub(super) struct Record {
     /// The time at which this secret of the key expires.
     pub(super) expires_at: Option<u64>,
     pub(super) model_quotas: Vec<ModelQuotas>,
-    pub(super) people: Option<NamedPeople>,
+    pub(super) people: Option<EndUserSettings>,
     /// The non-empty allow-lists of the key, its profile and its user's profile.
     pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
 /// The settings for the end users that a key's requests identify.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct NamedPeople {
+pub(super) struct EndUserSettings {
     /// The source of the end-user identity: a header name or `user`.
     pub(super) by: String,
     /// The limits for a new end user.
@@ -97,7 +97,7 @@ impl Record {
                 _ => &self.models,
             }),
             details: CallerDetails {
-                of_models: self.tenants_of_models(),
+                of_models: self.model_tenants(),
                 regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
                 allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
                 record: (self.user.is_some() || self.people.is_some()).then(|| Arc::new(self.clone())),
@@ -133,7 +133,7 @@ impl Record {
         if limited.is_empty() { Arc::default() } else { limited.into() }
     }
 
-    fn tenants_of_models(&self) -> Vec<(ModelPatterns, TenantLimits)> {
+    fn model_tenants(&self) -> Vec<(ModelPatterns, TenantLimits)> {
         let key = (Scope { kind: ScopeKind::Key, id: self.id }, self.version, &self.limits, &self.model_quotas);
         let owners =
             [(ScopeKind::User, &self.user), (ScopeKind::Team, &self.team)].into_iter().filter_map(|(kind, owner)| {
@@ -150,7 +150,7 @@ impl Record {
     /// Returns the limits for the key's sessions, if any are set.
     fn session(&self) -> Option<SessionTerms> {
         let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| (&owner.limits, owner.version));
-        SessionTerms::of([(&self.limits, self.version)].into_iter().chain(owners))
+        SessionTerms::from_limits([(&self.limits, self.version)].into_iter().chain(owners))
     }
 
     /// Encodes the record.
@@ -164,7 +164,7 @@ impl Record {
         let tier = Tier::ALL.iter().position(|tier| *tier == self.tier).unwrap_or_default() as u8;
         let role = self.role.map_or(0, |role| 1 + role as u8);
         out.extend_from_slice(&[tier, self.priority, self.ceiling, role, self.scopes.bits()]);
-        put(&mut out, self.expires_at.unwrap_or(0));
+        put_varint(&mut out, self.expires_at.unwrap_or(0));
         put_limits(&mut out, self.version, &self.limits);
         for owner in [&self.user, &self.team] {
             out.push(u8::from(owner.is_some()));
@@ -173,34 +173,34 @@ impl Record {
                 put_limits(&mut out, owner.version, &owner.limits);
             }
         }
-        put(&mut out, self.models.len() as u64);
+        put_varint(&mut out, self.models.len() as u64);
         self.models.iter().for_each(|model| put_text(&mut out, model));
-        let more = self.encode_more();
+        let more = self.encode_extended();
         let allowed_ips = [self.allowed_ips.as_slice(), self.team_allowed_ips()];
         if allowed_ips.iter().any(|lists| !lists.is_empty()) {
             out[0] = VERSION_WITH_IPS;
             out.extend(more);
             for lists in allowed_ips {
-                put(&mut out, lists.len() as u64);
+                put_varint(&mut out, lists.len() as u64);
                 lists.iter().for_each(|list| put_text(&mut out, &list.encode().unwrap_or_default()));
             }
             return out;
         }
         // Each additional field is encoded as a zero byte if it is absent.
         if more.iter().any(|byte| *byte > 0) {
-            out[0] = VERSION_WITH_MORE;
+            out[0] = VERSION_EXTENDED;
             out.extend(more);
         }
         out
     }
 
-    fn encode_more(&self) -> Vec<u8> {
+    fn encode_extended(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        put_text(&mut out, &model_quotas::written(&self.model_quotas).unwrap_or_default());
+        put_text(&mut out, &model_quotas::encode(&self.model_quotas).unwrap_or_default());
         for owner in [&self.user, &self.team].into_iter().flatten() {
-            put_text(&mut out, &model_quotas::written(&owner.model_quotas).unwrap_or_default());
+            put_text(&mut out, &model_quotas::encode(&owner.model_quotas).unwrap_or_default());
             for names in [&owner.member_models, &owner.regions] {
-                put(&mut out, names.len() as u64);
+                put_varint(&mut out, names.len() as u64);
                 names.iter().for_each(|name| put_text(&mut out, name));
             }
         }
@@ -212,23 +212,23 @@ impl Record {
         out
     }
 
-    fn decode_more(&mut self, fields: &mut Fields<'_>) -> Option<()> {
-        self.model_quotas = model_quotas::read(&fields.text()?)?;
+    fn decode_extended(&mut self, fields: &mut FieldReader<'_>) -> Option<()> {
+        self.model_quotas = model_quotas::decode(&fields.text()?)?;
         for owner in [&mut self.user, &mut self.team].into_iter().flatten() {
-            owner.model_quotas = model_quotas::read(&fields.text()?)?;
+            owner.model_quotas = model_quotas::decode(&fields.text()?)?;
             for names in [&mut owner.member_models, &mut owner.regions] {
-                *names = (0..fields.whole()?).map(|_| fields.text()).collect::<Option<_>>()?;
+                *names = (0..fields.varint()?).map(|_| fields.text()).collect::<Option<_>>()?;
             }
         }
         if fields.byte()? > 0 {
-            self.people = Some(NamedPeople { by: fields.text()?, limits: fields.limits()?.1 });
+            self.people = Some(EndUserSettings { by: fields.text()?, limits: fields.limits()?.1 });
         }
         Some(())
     }
 
     /// Decodes a record. Returns `None` if the bytes belong to another key, have an unsupported version or are corrupt.
     pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
-        let mut fields = Fields(bytes);
+        let mut fields = FieldReader(bytes);
         let form = fields.byte()?;
         if !(OLDEST_VERSION..=VERSION_WITH_IPS).contains(&form) || KeyHash(fields.array()?) != *hash {
             return None;
@@ -237,17 +237,17 @@ impl Record {
         let name = fields.text()?;
         let prefix = fields.text()?;
         let [tier, priority, ceiling, role, scopes] = fields.array()?;
-        let expires_at = Some(fields.whole()?).filter(|at| *at > 0);
+        let expires_at = Some(fields.varint()?).filter(|at| *at > 0);
         let (version, limits) = fields.limits()?;
         let user = fields.owner()?;
         let team = fields.owner()?;
-        let models = (0..fields.whole()?).map(|_| fields.text()).collect::<Option<Vec<_>>>()?;
+        let models = (0..fields.varint()?).map(|_| fields.text()).collect::<Option<Vec<_>>>()?;
         let role = match role {
             0 => None,
             role => Some(*Role::ALL.get(usize::from(role) - 1)?),
         };
         let tier = *Tier::ALL.get(usize::from(tier))?;
-        let scopes = Scopes::of_bits(scopes);
+        let scopes = Scopes::from_bits(scopes);
         let mut record = Self {
             id,
             name,
@@ -267,8 +267,8 @@ impl Record {
             people: None,
             allowed_ips: Vec::new(),
         };
-        if form >= VERSION_WITH_MORE {
-            record.decode_more(&mut fields)?;
+        if form >= VERSION_EXTENDED {
+            record.decode_extended(&mut fields)?;
         }
         if form >= VERSION_WITH_IPS {
             record.allowed_ips = fields.allow_lists()?;
@@ -281,7 +281,7 @@ impl Record {
     }
 }
 
-fn put(out: &mut Vec<u8>, mut value: u64) {
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push((value & 0x7f) as u8 | 0x80);
         value >>= 7;
@@ -290,21 +290,21 @@ fn put(out: &mut Vec<u8>, mut value: u64) {
 }
 
 fn put_text(out: &mut Vec<u8>, text: &str) {
-    put(out, text.len() as u64);
+    put_varint(out, text.len() as u64);
     out.extend_from_slice(text.as_bytes());
 }
 
 fn put_limits(out: &mut Vec<u8>, version: u64, limits: &Limits) {
-    put(out, version);
+    put_varint(out, version);
     let set = limits.values().iter().enumerate().fold(0, |set, (place, value)| set | u64::from(*value > 0) << place);
-    put(out, set | u64::from(!limits.time_zone.is_none()) << ZONE_AT);
-    limits.values().into_iter().filter(|value| *value > 0).for_each(|value| put(out, value));
+    put_varint(out, set | u64::from(!limits.time_zone.is_none()) << ZONE_INDEX);
+    limits.values().into_iter().filter(|value| *value > 0).for_each(|value| put_varint(out, value));
     limits.time_zone.name().into_iter().for_each(|name| put_text(out, name));
 }
 
-struct Fields<'a>(&'a [u8]);
+struct FieldReader<'a>(&'a [u8]);
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     fn byte(&mut self) -> Option<u8> {
         let (&byte, rest) = self.0.split_first()?;
         self.0 = rest;
@@ -317,7 +317,7 @@ impl Fields<'_> {
         Some(*array)
     }
 
-    fn whole(&mut self) -> Option<u64> {
+    fn varint(&mut self) -> Option<u64> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -330,27 +330,28 @@ impl Fields<'_> {
     }
 
     fn text(&mut self) -> Option<String> {
-        let length = usize::try_from(self.whole()?).ok()?;
+        let length = usize::try_from(self.varint()?).ok()?;
         let (text, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         String::from_utf8(text.to_vec()).ok()
     }
 
     fn allow_lists(&mut self) -> Option<Vec<AllowedIps>> {
-        (0..self.whole()?).map(|_| AllowedIps::decode(&self.text()?)).collect()
+        (0..self.varint()?).map(|_| AllowedIps::decode(&self.text()?)).collect()
     }
 
     fn limits(&mut self) -> Option<(u64, Limits)> {
-        let version = self.whole()?;
-        let set = self.whole()?;
-        let mut values = [0; VALUES];
+        let version = self.varint()?;
+        let set = self.varint()?;
+        let mut values = [0; VALUE_COUNT];
         for (place, value) in values.iter_mut().enumerate() {
             if set & (1 << place) != 0 {
-                *value = self.whole()?;
+                *value = self.varint()?;
             }
         }
-        let zone = if set & (1 << ZONE_AT) == 0 { ZoneName::default() } else { ZoneName::parse(&self.text()?).ok()? };
-        Some((version, Limits { time_zone: zone, ..Limits::of_values(values) }))
+        let zone =
+            if set & (1 << ZONE_INDEX) == 0 { ZoneName::default() } else { ZoneName::parse(&self.text()?).ok()? };
+        Some((version, Limits { time_zone: zone, ..Limits::from_values(values) }))
     }
 
     #[expect(clippy::option_option, reason = "broken, absent and there are three things")]
@@ -374,8 +375,8 @@ mod tests {
     fn record() -> Record {
         let soft_quotas = SoftQuotas::parse(["tokens_per_day"]).unwrap();
         let limits = Limits { rps: 10, soft_quotas, ..Limits::default() }
-            .with(QuotaWindow::Day.tokens(), 1 << 40)
-            .with(QuotaWindow::Day.money(), 7);
+            .with_quota(QuotaWindow::Day.tokens(), 1 << 40)
+            .with_quota(QuotaWindow::Day.budget(), 7);
         Record {
             id: [1; 16],
             name: "größe".into(),
@@ -402,7 +403,7 @@ mod tests {
     #[test]
     fn redis_records_from_earlier_builds_are_fully_decoded() {
         let mut versions = BTreeSet::new();
-        for stored in support::Stored::all().unwrap() {
+        for stored in support::StorageFixture::all().unwrap() {
             for line in stored.text("redis.txt").unwrap().lines() {
                 let (name, value) = line.split_once(' ').unwrap();
                 let mut hash = KeyHash([0; 32]);
@@ -424,7 +425,7 @@ mod tests {
         let bare = Record { user: None, team: None, role: None, models: Vec::new(), expires_at: None, ..record };
         assert_eq!(Record::decode(&HASH, &bare.encode(&HASH)), Some(bare.clone()));
         let time_zone = ZoneName::parse("Asia/Tokyo").unwrap();
-        let limits = Limits { input_tpm: 8, time_zone, ..bare.limits }.with(QuotaWindow::Total.requests(), 9);
+        let limits = Limits { input_tpm: 8, time_zone, ..bare.limits }.with_quota(QuotaWindow::Total.requests(), 9);
         let owner = OwnerLimits { id: [2; 16], version: 1, limits, ..OwnerLimits::default() };
         for zoned in [Record { user: Some(owner), ..bare.clone() }, Record { limits, ..bare }] {
             assert_eq!(Record::decode(&HASH, &zoned.encode(&HASH)), Some(zoned));
@@ -447,10 +448,10 @@ mod tests {
                 ..record()
             },
             Record { team: Some(OwnerLimits { regions: vec!["eu".into()], ..OwnerLimits::default() }), ..record() },
-            Record { people: Some(NamedPeople { by: "user".into(), limits: record().limits }), ..record() },
+            Record { people: Some(EndUserSettings { by: "user".into(), limits: record().limits }), ..record() },
         ] {
             let bytes = more.encode(&HASH);
-            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (VERSION_WITH_MORE, Some(more)));
+            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (VERSION_EXTENDED, Some(more)));
         }
     }
 

@@ -20,19 +20,19 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// The timeout for opening a connection to a single server, and for its responses. The breaker detects an outage much sooner.
-const CONNECT_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connect and response timeout for each server of a cluster.
 ///
 /// It is shorter than for a single server, because connecting waits for every server, including dead ones. It still
 /// allows 20 round trips at the largest supported distance (100 ms), and TLS with a password needs five.
-const CLUSTER_MAX: Duration = Duration::from_secs(2);
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of retries of a cluster command. A retry goes to the server that now owns the key or that
 /// replaces a dead server.
 const CLUSTER_RETRIES: u32 = 4;
 /// The minimum and maximum delay before a retry, in milliseconds.
 const CLUSTER_PAUSE_MS: (u64, u64) = (1, 50);
 /// The maximum number of keys that a probe looks up.
-const UNANSWERED_MAX: usize = 64;
+const FAILED_LOOKUPS_MAX: usize = 64;
 
 /// A client for a Redis server or cluster.
 pub(super) struct Redis {
@@ -73,10 +73,10 @@ impl Redis {
 
     /// Checks the open connection. In a cluster, every server must respond, and lookups that failed must succeed again.
     pub(super) async fn ping(&self) -> RedisResult<()> {
-        let mut connection = self.connected().await?;
+        let mut connection = self.connection().await?;
         cmd("PING").query_async::<()>(&mut connection).await?;
         let again = take(&mut *self.unanswered.lock());
-        self.ask(&connection, &again).await.map(drop)
+        self.fetch(&connection, &again).await.map(drop)
     }
 
     async fn connect(&self) -> RedisResult<Connection> {
@@ -87,8 +87,8 @@ impl Redis {
         };
         if let (false, Some(server)) = (are_cluster, known.first()) {
             let config = AsyncConnectionConfig::new()
-                .set_connection_timeout(Some(CONNECT_MAX))
-                .set_response_timeout(Some(CONNECT_MAX));
+                .set_connection_timeout(Some(CONNECT_TIMEOUT))
+                .set_response_timeout(Some(CONNECT_TIMEOUT));
             let client = match &certificates {
                 Some(certificates) => Client::build_with_tls(server.clone(), certificates.clone())?,
                 None => Client::open(server.clone())?,
@@ -102,8 +102,8 @@ impl Redis {
         }
         let (pause_min, pause_max) = CLUSTER_PAUSE_MS;
         let mut cluster = ClusterClient::builder(known.clone())
-            .connection_timeout(CLUSTER_MAX)
-            .response_timeout(CLUSTER_MAX)
+            .connection_timeout(CLUSTER_TIMEOUT)
+            .response_timeout(CLUSTER_TIMEOUT)
             .retries(CLUSTER_RETRIES)
             .min_retry_wait(pause_min)
             .max_retry_wait(pause_max);
@@ -115,14 +115,14 @@ impl Redis {
 
     /// Returns the records of these keys, in the same order.
     pub(super) async fn get(&self, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
-        self.ask(&self.connected().await?, hashes).await
+        self.fetch(&self.connection().await?, hashes).await
     }
 
-    async fn ask(&self, connection: &Connection, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
-        let parts = hashes.chunks(connection.keys_at_once()).map(async |hashes| {
-            let question = Question { redis: self, hash: Some(hashes[0]) };
+    async fn fetch(&self, connection: &Connection, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
+        let parts = hashes.chunks(connection.keys_per_command()).map(async |hashes| {
+            let question = LookupGuard { redis: self, hash: Some(hashes[0]) };
             let mut get = cmd("MGET");
-            hashes.iter().for_each(|hash| _ = get.arg(name(hash)));
+            hashes.iter().for_each(|hash| _ = get.arg(redis_key(hash)));
             let found: Vec<Option<Vec<u8>>> = get.query_async(&mut connection.clone()).await?;
             question.end();
             let records = hashes.iter().zip(found).map(|(hash, bytes)| Record::decode(hash, &bytes?));
@@ -132,12 +132,12 @@ impl Redis {
     }
 
     pub(super) async fn put(&self, kept: &[CachedRecord]) -> RedisResult<()> {
-        let connection = self.connected().await?;
-        let parts = kept.chunks(connection.keys_at_once()).map(async |kept| {
+        let connection = self.connection().await?;
+        let parts = kept.chunks(connection.keys_per_command()).map(async |kept| {
             let mut all = redis::pipe();
             for CachedRecord { hash, record, keep } in kept {
                 let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX).max(1);
-                all.cmd("SET").arg(name(hash)).arg(record.encode(hash)).arg("PX").arg(keep_ms).ignore();
+                all.cmd("SET").arg(redis_key(hash)).arg(record.encode(hash)).arg("PX").arg(keep_ms).ignore();
             }
             all.query_async::<()>(&mut connection.clone()).await
         });
@@ -146,16 +146,16 @@ impl Redis {
 
     /// Writes a short-lived value to test whether Redis accepts writes.
     pub(super) async fn try_write(&self) -> RedisResult<()> {
-        let mut connection = self.connected().await?;
+        let mut connection = self.connection().await?;
         cmd("SET").arg("tokligence:probe").arg(1).arg("PX").arg(100).query_async(&mut connection).await
     }
 
-    pub(super) async fn forget(&self, hash: &KeyHash) -> RedisResult<()> {
-        let mut connection = self.connected().await?;
-        cmd("DEL").arg(name(hash)).query_async(&mut connection).await
+    pub(super) async fn delete(&self, hash: &KeyHash) -> RedisResult<()> {
+        let mut connection = self.connection().await?;
+        cmd("DEL").arg(redis_key(hash)).query_async(&mut connection).await
     }
 
-    async fn connected(&self) -> RedisResult<Connection> {
+    async fn connection(&self) -> RedisResult<Connection> {
         let connection = self.connection.lock().await.clone();
         connection.ok_or_else(|| RedisError::from((redis::ErrorKind::Io, "not connected")))
     }
@@ -169,21 +169,21 @@ impl fmt::Debug for Redis {
 }
 
 /// A guard that records a lookup as unanswered if it is dropped, for any reason, before `end` is called.
-struct Question<'a> {
+struct LookupGuard<'a> {
     redis: &'a Redis,
     hash: Option<KeyHash>,
 }
 
-impl Question<'_> {
+impl LookupGuard<'_> {
     fn end(mut self) {
         self.hash = None;
     }
 }
 
-impl Drop for Question<'_> {
+impl Drop for LookupGuard<'_> {
     fn drop(&mut self) {
         let mut unanswered = self.redis.unanswered.lock();
-        if unanswered.len() < UNANSWERED_MAX {
+        if unanswered.len() < FAILED_LOOKUPS_MAX {
             unanswered.extend(self.hash);
         }
     }
@@ -191,7 +191,7 @@ impl Drop for Question<'_> {
 
 impl Connection {
     /// Returns the maximum number of keys per command.
-    fn keys_at_once(&self) -> usize {
+    fn keys_per_command(&self) -> usize {
         match self {
             Self::Server(_) => usize::MAX,
             Self::Cluster(_) => 1,
@@ -227,6 +227,6 @@ impl ConnectionLike for Connection {
     }
 }
 
-fn name(hash: &KeyHash) -> String {
+fn redis_key(hash: &KeyHash) -> String {
     format!("tokligence:key:{}", hex::encode(hash.0))
 }

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const RUNNING_MAX: usize = Lane::Reports.connections() as usize;
 
 /// The maximum number of concurrent aggregations over many rows. It leaves one connection for page queries.
-const SUMS_MAX: usize = RUNNING_MAX - 1;
+const AGGREGATIONS_MAX: usize = RUNNING_MAX - 1;
 
 /// The maximum number of queued reports.
 const WAITING_MAX: usize = 100;
@@ -24,11 +24,11 @@ const WAITING_MAX: usize = 100;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The maximum retry delay that is suggested to a client.
-const AGAIN_MAX: Duration = Duration::from_secs(60);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// The amount of data that a report reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Size {
+pub enum ReportSize {
     /// All rows in a time range.
     Sum,
     /// One page of rows.
@@ -39,7 +39,7 @@ pub enum Size {
 
 /// The running and queued reports.
 #[derive(Debug)]
-pub(super) struct Reports {
+pub(super) struct ReportQueue {
     running: Arc<Semaphore>,
     sums: Arc<Semaphore>,
     waiting: AtomicUsize,
@@ -48,11 +48,11 @@ pub(super) struct Reports {
     took_us: AtomicU64,
 }
 
-impl Default for Reports {
+impl Default for ReportQueue {
     fn default() -> Self {
         Self {
             running: Arc::new(Semaphore::new(RUNNING_MAX)),
-            sums: Arc::new(Semaphore::new(SUMS_MAX)),
+            sums: Arc::new(Semaphore::new(AGGREGATIONS_MAX)),
             waiting: AtomicUsize::new(0),
             wait_max: WAIT_MAX,
             took_us: AtomicU64::new(0),
@@ -61,44 +61,44 @@ impl Default for Reports {
 }
 
 /// A permit to run a report, which is released on drop.
-pub(super) struct Turn {
-    reports: Arc<Reports>,
-    size: Size,
+pub(super) struct ReportPermit {
+    reports: Arc<ReportQueue>,
+    size: ReportSize,
     began_us: u64,
     _permits: (Option<OwnedSemaphorePermit>, OwnedSemaphorePermit),
 }
 
 /// A guard that counts a report as waiting until it is dropped.
-struct Waits<'a>(&'a AtomicUsize);
+struct WaitGuard<'a>(&'a AtomicUsize);
 
-impl Reports {
+impl ReportQueue {
     /// Waits for a permit to run a report. Dropping the future gives up the place in the queue.
     ///
     /// # Errors
     /// Returns [`StoreError::Busy`] if the queue is full or the wait times out.
-    pub(super) async fn turn(self: &Arc<Self>, size: Size) -> Result<Turn, StoreError> {
+    pub(super) async fn acquire(self: &Arc<Self>, size: ReportSize) -> Result<ReportPermit, StoreError> {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waits = Waits(&self.waiting);
+        let _waits = WaitGuard(&self.waiting);
         let turn = async {
-            let sum = if size == Size::Sum { Some(permit(&self.sums).await) } else { None };
+            let sum = if size == ReportSize::Sum { Some(permit(&self.sums).await) } else { None };
             let permits = (sum, permit(&self.running).await);
-            Turn { reports: Arc::clone(self), size, began_us: boot_us(), _permits: permits }
+            ReportPermit { reports: Arc::clone(self), size, began_us: boot_us(), _permits: permits }
         };
-        if size == Size::NextPage {
+        if size == ReportSize::NextPage {
             return Ok(turn.await);
         }
         if before >= WAITING_MAX {
-            return Err(self.busy());
+            return Err(self.busy_error());
         }
-        tokio::time::timeout(self.wait_max, turn).await.map_err(|_| self.busy())
+        tokio::time::timeout(self.wait_max, turn).await.map_err(|_| self.busy_error())
     }
 
     /// Returns a `Busy` error with a retry delay estimated from the duration of recent aggregations.
-    fn busy(&self) -> StoreError {
+    fn busy_error(&self) -> StoreError {
         let waiting = self.waiting.load(Ordering::Relaxed);
         let took = Duration::from_micros(self.took_us.load(Ordering::Relaxed));
-        let all = took.saturating_mul(u32::try_from(waiting / SUMS_MAX + 1).unwrap_or(u32::MAX));
-        let retry_after = all.clamp(Duration::from_secs(1), AGAIN_MAX);
+        let all = took.saturating_mul(u32::try_from(waiting / AGGREGATIONS_MAX + 1).unwrap_or(u32::MAX));
+        let retry_after = all.clamp(Duration::from_secs(1), RETRY_AFTER_MAX);
         StoreError::Busy { running: RUNNING_MAX - self.running.available_permits(), waiting, retry_after }
     }
 }
@@ -107,15 +107,15 @@ async fn permit(of: &Arc<Semaphore>) -> OwnedSemaphorePermit {
     Arc::clone(of).acquire_owned().await.expect("it is never closed")
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Drop for Turn {
+impl Drop for ReportPermit {
     fn drop(&mut self) {
-        if self.size == Size::Sum {
+        if self.size == ReportSize::Sum {
             let took_us = boot_us().saturating_sub(self.began_us);
             let before = self.reports.took_us.load(Ordering::Relaxed);
             self.reports.took_us.store((3 * before + took_us) / 4, Ordering::Relaxed);
@@ -130,27 +130,29 @@ mod tests {
 
     #[tokio::test]
     async fn reports_run_serially_pages_run_alongside_and_excess_gets_a_retry_time() {
-        let reports = Arc::new(Reports { wait_max: Duration::from_secs(2), ..Reports::default() });
-        let sums: Vec<_> = (0..SUMS_MAX).map(|_| reports.turn(Size::Sum).now_or_never().unwrap().unwrap()).collect();
-        let page = reports.turn(Size::Page).now_or_never().unwrap().unwrap();
-        let mut waiting: Vec<_> = (0..WAITING_MAX).map(|_| Box::pin(reports.turn(Size::Sum))).collect();
+        let reports = Arc::new(ReportQueue { wait_max: Duration::from_secs(2), ..ReportQueue::default() });
+        let sums: Vec<_> =
+            (0..AGGREGATIONS_MAX).map(|_| reports.acquire(ReportSize::Sum).now_or_never().unwrap().unwrap()).collect();
+        let page = reports.acquire(ReportSize::Page).now_or_never().unwrap().unwrap();
+        let mut waiting: Vec<_> = (0..WAITING_MAX).map(|_| Box::pin(reports.acquire(ReportSize::Sum))).collect();
         for turn in &mut waiting {
             assert!(turn.as_mut().now_or_never().is_none());
         }
-        let refused = reports.turn(Size::Sum).now_or_never().unwrap().err().unwrap();
+        let refused = reports.acquire(ReportSize::Sum).now_or_never().unwrap().err().unwrap();
         assert!(
             matches!(refused, StoreError::Busy { running: RUNNING_MAX, retry_after, .. } if retry_after.as_secs() >= 1)
         );
         // A report that has started can continue, and a canceled waiter passes its place to the next waiter.
-        let next = reports.turn(Size::NextPage);
+        let next = reports.acquire(ReportSize::NextPage);
         drop((page, waiting.remove(0)));
         drop(next.now_or_never().unwrap().unwrap());
         drop(sums);
         assert!(waiting.remove(0).await.is_ok());
         drop(waiting);
         assert_eq!(reports.waiting.load(Ordering::Relaxed), 0);
-        let long: Vec<_> = (0..SUMS_MAX).map(|_| reports.turn(Size::Sum).now_or_never().unwrap().unwrap()).collect();
-        assert!(matches!(reports.turn(Size::Sum).await, Err(StoreError::Busy { .. })));
+        let long: Vec<_> =
+            (0..AGGREGATIONS_MAX).map(|_| reports.acquire(ReportSize::Sum).now_or_never().unwrap().unwrap()).collect();
+        assert!(matches!(reports.acquire(ReportSize::Sum).await, Err(StoreError::Busy { .. })));
         drop(long);
     }
 }

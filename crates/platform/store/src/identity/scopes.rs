@@ -29,7 +29,7 @@ impl RouteGroup {
         [Self::Chat, Self::Embeddings, Self::Models, Self::Admin, Self::Own, Self::Images, Self::Audio];
 
     /// Returns the group that a route belongs to.
-    pub fn of(route: &Route) -> Self {
+    pub fn for_route(route: &Route) -> Self {
         let of_wire = if route.wire.is_embedding() { Scope::Embeddings } else { Scope::Chat };
         match route.kind.map_or(of_wire, |kind| kind.scope) {
             Scope::Chat => Self::Chat,
@@ -93,7 +93,7 @@ impl Scopes {
         self.0
     }
 
-    pub(super) fn of_bits(bits: u8) -> Self {
+    pub(super) fn from_bits(bits: u8) -> Self {
         Self(bits)
     }
 }

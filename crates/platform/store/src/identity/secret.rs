@@ -7,14 +7,14 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use subtle::ConstantTimeEq;
 
-const MARK: &str = "tok_";
+const KEY_PREFIX: &str = "tok_";
 const RANDOM_BYTES: usize = 32;
-const LENGTH: usize = MARK.len() + (RANDOM_BYTES * 4).div_ceil(3);
+const LENGTH: usize = KEY_PREFIX.len() + (RANDOM_BYTES * 4).div_ceil(3);
 const PREFIX_LENGTH: usize = 12;
 
 /// The prefix of keys imported from LiteLLM, which rejects any other prefix. The key's creator may have chosen the
 /// rest. Source: `user_api_key_auth.py` of litellm 1.108.
-const FOREIGN_MARK: &str = "sk-";
+const FOREIGN_PREFIX: &str = "sk-";
 const FOREIGN_LENGTH_MAX: usize = 256;
 
 /// A plaintext API key. It appears only once, in the response to its creator. `Debug` never prints it.
@@ -29,7 +29,7 @@ impl Secret {
     pub fn generate() -> std::io::Result<Self> {
         let mut random = [0u8; RANDOM_BYTES];
         getrandom::fill(&mut random).map_err(|error| std::io::Error::other(error.to_string()))?;
-        Ok(Self(format!("{MARK}{}", URL_SAFE_NO_PAD.encode(random))))
+        Ok(Self(format!("{KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(random))))
     }
 
     /// Returns the plaintext key.
@@ -44,7 +44,7 @@ impl Secret {
 
     /// Returns the hash of the key, which is what the stores hold.
     pub fn hash(&self) -> KeyHash {
-        KeyHash::of(&self.0)
+        KeyHash::from_secret(&self.0)
     }
 }
 
@@ -60,14 +60,14 @@ pub struct KeyHash(pub [u8; 32]);
 
 impl KeyHash {
     /// Hashes a presented key.
-    pub fn of(presented: &str) -> Self {
+    pub fn from_secret(presented: &str) -> Self {
         Self(Sha256::digest(presented.as_bytes()).into())
     }
 
     /// Hashes a string that has the format of a native or imported key. Returns `None` for any other string, so that no
     /// store needs to be queried.
-    pub(crate) fn of_well_formed(presented: &str) -> Option<Self> {
-        let well_formed = match (presented.strip_prefix(MARK), presented.strip_prefix(FOREIGN_MARK)) {
+    pub(crate) fn from_well_formed(presented: &str) -> Option<Self> {
+        let well_formed = match (presented.strip_prefix(KEY_PREFIX), presented.strip_prefix(FOREIGN_PREFIX)) {
             (Some(random), _) => {
                 presented.len() == LENGTH
                     && random.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
@@ -79,7 +79,7 @@ impl KeyHash {
             }
             _ => false,
         };
-        well_formed.then(|| Self::of(presented))
+        well_formed.then(|| Self::from_secret(presented))
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
         assert_ne!(one.expose(), two.expose());
         assert_eq!(one.expose().len(), LENGTH);
         assert_eq!(one.prefix().len(), 12);
-        assert_eq!(KeyHash::of_well_formed(one.expose()), Some(one.hash()));
+        assert_eq!(KeyHash::from_well_formed(one.expose()), Some(one.hash()));
         assert_ne!(one.hash(), two.hash());
     }
 
@@ -136,14 +136,14 @@ mod tests {
             " ",
             &format!("{cut} "),
         ] {
-            assert_eq!(KeyHash::of_well_formed(presented), None, "{presented:?}");
+            assert_eq!(KeyHash::from_well_formed(presented), None, "{presented:?}");
         }
     }
 
     #[test]
     fn a_litellm_key_is_recognized_even_if_user_chosen() {
         for presented in ["sk-VDBDa9EK--VQDWZDX7bmEg", "sk-custom-harbour-2026-lantern", "sk-1234"] {
-            assert_eq!(KeyHash::of_well_formed(presented), Some(KeyHash::of(presented)));
+            assert_eq!(KeyHash::from_well_formed(presented), Some(KeyHash::from_secret(presented)));
         }
     }
 

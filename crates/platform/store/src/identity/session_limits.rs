@@ -4,7 +4,7 @@ use super::limits::Limits;
 use ledger::model::{QuotaLimit, QuotaWindow, Quotas, Scope, TenantLimits};
 
 /// The default number of sessions that a key can start per day.
-const PER_DAY: u64 = 100;
+const SESSIONS_PER_DAY: u64 = 100;
 
 /// The number of batches that a key without session limits can start per day.
 const BATCHES_PER_DAY: u64 = 2_000;
@@ -28,14 +28,14 @@ pub struct SessionTerms {
 
 impl SessionTerms {
     /// Combines several versioned sets of limits into session limits. Returns `None` if none of them limits sessions.
-    pub(super) fn of<'a>(limits: impl Iterator<Item = (&'a Limits, u64)> + Clone) -> Option<Self> {
+    pub(super) fn from_limits<'a>(limits: impl Iterator<Item = (&'a Limits, u64)> + Clone) -> Option<Self> {
         let least =
             |value: fn(&Limits) -> u64| limits.clone().map(|(limits, _)| value(limits)).filter(|&n| n > 0).min();
         let terms = Self {
             cost_nano_usd: least(|limits| limits.session_budget_nano_usd),
             tokens: least(|limits| limits.session_tokens),
             concurrent: least(|limits| limits.session_concurrency),
-            per_day: least(|limits| limits.sessions_per_day).unwrap_or(PER_DAY),
+            per_day: least(|limits| limits.sessions_per_day).unwrap_or(SESSIONS_PER_DAY),
             reserve_nano_usd: least(|limits| limits.session_reserve_nano_usd),
             version: limits.clone().map(|(_, version)| version).sum(),
         };
@@ -44,7 +44,7 @@ impl SessionTerms {
 
     /// Returns the limits for a batch whose key has no session limits. `versions` holds the versions of the key, its
     /// user and its team.
-    pub fn of_batch(versions: [u64; 3]) -> Self {
+    pub fn for_batch(versions: [u64; 3]) -> Self {
         let version = versions.into_iter().sum();
         Self {
             cost_nano_usd: None,
@@ -59,7 +59,7 @@ impl SessionTerms {
     /// Returns the limits of one session in the ledger's form.
     pub fn limits(&self, scope: Scope) -> TenantLimits {
         let quotas = Quotas::default()
-            .with(QuotaWindow::Total.money(), self.cost_nano_usd.map(QuotaLimit::hard))
+            .with(QuotaWindow::Total.budget(), self.cost_nano_usd.map(QuotaLimit::hard))
             .with(QuotaWindow::Total.tokens(), self.tokens.map(QuotaLimit::hard));
         TenantLimits { concurrent: self.concurrent, quotas, ..TenantLimits::unlimited(scope, self.version) }
     }
@@ -73,10 +73,10 @@ mod tests {
     fn the_lowest_key_user_or_team_limit_applies_and_no_limit_means_no_sessions() {
         let key = Limits { session_budget_nano_usd: 5, sessions_per_day: 7, ..Limits::default() };
         let team = Limits { session_budget_nano_usd: 3, session_tokens: 9, ..Limits::default() };
-        let terms = SessionTerms::of([(&key, 2), (&team, 3)].into_iter()).unwrap();
+        let terms = SessionTerms::from_limits([(&key, 2), (&team, 3)].into_iter()).unwrap();
         assert_eq!((terms.cost_nano_usd, terms.tokens, terms.concurrent), (Some(3), Some(9), None));
         assert_eq!((terms.per_day, terms.version), (7, 5));
         let only = Limits { sessions_per_day: 7, session_reserve_nano_usd: 1, ..Limits::default() };
-        assert_eq!(SessionTerms::of([(&only, 1)].into_iter()), None);
+        assert_eq!(SessionTerms::from_limits([(&only, 1)].into_iter()), None);
     }
 }

@@ -13,9 +13,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const MAGIC: &[u8; 8] = b"TKKEYS01";
-const HEAD: usize = 20;
+const HEADER_LEN: usize = 20;
 /// The position of the hash in a record, after the version byte.
-const HASH: std::ops::Range<usize> = 1..33;
+const HASH_RANGE: std::ops::Range<usize> = 1..33;
 
 /// The keys that were active at one point in time.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl Snapshot {
     }
 
     fn parse(mut bytes: Vec<u8>) -> Option<Self> {
-        let body = bytes.len().checked_sub(4).filter(|body| *body >= HEAD)?;
+        let body = bytes.len().checked_sub(4).filter(|body| *body >= HEADER_LEN)?;
         if crc32fast::hash(&bytes[..body]).to_le_bytes() != bytes[body..] || !bytes.starts_with(MAGIC) {
             return None;
         }
@@ -50,7 +50,7 @@ impl Snapshot {
         let taken_wall_us = u64::from_le_bytes(*bytes[8..].first_chunk()?).into();
         let count = u32::from_le_bytes(*bytes[16..].first_chunk()?);
         let mut offsets = Vec::with_capacity(count as usize);
-        let mut at = HEAD;
+        let mut at = HEADER_LEN;
         for _ in 0..count {
             offsets.push(u32::try_from(at).ok()?);
             at = at.checked_add(4 + u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize)?;
@@ -97,7 +97,7 @@ impl Snapshot {
     }
 
     fn hash(&self, at: u32) -> &[u8] {
-        self.record(at).get(HASH).unwrap_or_default()
+        self.record(at).get(HASH_RANGE).unwrap_or_default()
     }
 }
 
@@ -125,7 +125,7 @@ impl Builder {
         let unsorted = Snapshot { bytes: self.bytes, offsets: self.offsets, ..Snapshot::default() };
         let mut order = unsorted.offsets.clone();
         order.sort_unstable_by_key(|&at| unsorted.hash(at));
-        let mut bytes = Vec::with_capacity(HEAD + unsorted.bytes.len() + 4);
+        let mut bytes = Vec::with_capacity(HEADER_LEN + unsorted.bytes.len() + 4);
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&taken_wall_us.to_le_bytes());
         bytes.extend_from_slice(&u32::try_from(order.len()).unwrap_or(u32::MAX).to_le_bytes());
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn snapshots_from_earlier_builds_are_fully_decoded() {
-        for stored in support::Stored::all().unwrap() {
+        for stored in support::StorageFixture::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
             let path = dir.path().join("keys.snapshot");

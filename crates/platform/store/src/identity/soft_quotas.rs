@@ -1,13 +1,13 @@
 //! Quota names, and the set of soft quotas of a key, user or team.
 
-use super::limit_table::row_of;
+use super::limit_table::quota_row;
 use super::store::StoreError;
 use ledger::model::QuotaKind;
 use serde::{Serialize, Serializer};
 
 /// Returns a quota's name in JSON, which is the name of the limit that sets the quota.
 pub fn quota_name(kind: QuotaKind) -> &'static str {
-    row_of(kind).name
+    quota_row(kind).name
 }
 
 /// Parses a quota name.
@@ -29,7 +29,7 @@ pub struct SoftQuotas(u16);
 
 impl SoftQuotas {
     /// Creates a set of these quotas.
-    pub fn of(kinds: impl IntoIterator<Item = QuotaKind>) -> Self {
+    pub fn from_kinds(kinds: impl IntoIterator<Item = QuotaKind>) -> Self {
         Self(kinds.into_iter().fold(0, |bits, kind| bits | 1 << kind.number()))
     }
 
@@ -39,7 +39,7 @@ impl SoftQuotas {
     /// Returns [`StoreError::Invalid`] if a name is unknown.
     pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
         let kinds = names.into_iter().map(|name| parse_quota("soft_quotas", name.as_ref()));
-        Ok(Self::of(kinds.collect::<Result<Vec<_>, _>>()?))
+        Ok(Self::from_kinds(kinds.collect::<Result<Vec<_>, _>>()?))
     }
 
     /// Returns whether this quota is soft.
@@ -61,8 +61,8 @@ impl SoftQuotas {
         self.0.into()
     }
 
-    pub(super) fn of_bits(bits: u64) -> Self {
-        Self::of(QuotaKind::ALL.into_iter().filter(|&kind| bits & 1 << kind.number() != 0))
+    pub(super) fn from_bits(bits: u64) -> Self {
+        Self::from_kinds(QuotaKind::ALL.into_iter().filter(|&kind| bits & 1 << kind.number() != 0))
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn quotas_are_named_after_their_limits() {
         let soft = SoftQuotas::parse(["budget_nano_usd", "tokens_per_day"]).unwrap();
-        assert_eq!((soft.bits(), SoftQuotas::of_bits(soft.bits())), (9, soft));
+        assert_eq!((soft.bits(), SoftQuotas::from_bits(soft.bits())), (9, soft));
         assert_eq!(serde_json::to_string(&soft).unwrap(), r#"["tokens_per_day","budget_nano_usd"]"#);
         assert!(matches!(SoftQuotas::parse(["rps"]), Err(StoreError::Invalid { field: "soft_quotas", .. })));
     }

@@ -1,6 +1,6 @@
 //! Validates the reporting tags that users and clients set on keys and requests.
 
-use super::key::is_of_name;
+use super::key::is_name_char;
 use std::sync::Arc;
 
 /// The maximum length of a tag, in characters.
@@ -8,14 +8,14 @@ pub const TAG_CHARS_MAX: usize = 64;
 
 /// The error for a tag that is too long or contains invisible or terminal control characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WrongTag;
+pub struct InvalidTag;
 
 /// Parses a tag. Returns `None` for an empty tag.
-pub fn read_tag(text: &str) -> Result<Option<Arc<str>>, WrongTag> {
+pub fn read_tag(text: &str) -> Result<Option<Arc<str>>, InvalidTag> {
     let text = text.trim();
-    let is_seen = |c: char| c.is_ascii_graphic() || is_of_name(c);
+    let is_seen = |c: char| c.is_ascii_graphic() || is_name_char(c);
     match text.chars().count() <= TAG_CHARS_MAX && text.chars().all(is_seen) {
         true => Ok(Some(text).filter(|text| !text.is_empty()).map(Arc::from)),
-        false => Err(WrongTag),
+        false => Err(InvalidTag),
     }
 }

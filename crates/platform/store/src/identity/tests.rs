@@ -16,7 +16,7 @@ async fn a_new_key_is_found_with_all_its_settings() {
     let mut new = NewKey::named("app");
     new.tier = Tier::Partner;
     new.ceiling = Some(Priority(1));
-    new.limits = Limits { rps: 10, concurrency: 2, ..Limits::default() }.with(QuotaWindow::Day.tokens(), 1_000);
+    new.limits = Limits { rps: 10, concurrency: 2, ..Limits::default() }.with_quota(QuotaWindow::Day.tokens(), 1_000);
     new.models = vec!["gpt-*".into()];
     new.expires_at = Some(base::clock::wall_us() + 60_000_000);
     let (key, secret) = identity.create_key(&new, None, &Actor::node()).await.unwrap();
@@ -123,7 +123,7 @@ async fn revocation_wins_over_concurrent_lookups() {
         lookup.await.unwrap();
     }
     assert_eq!(identity.lookup(secret.expose()).await.unwrap_err(), LookupError::Revoked);
-    assert_eq!(identity.remembered(), 0);
+    assert_eq!(identity.cached_count(), 0);
 }
 
 #[tokio::test]
@@ -160,7 +160,7 @@ async fn names_are_unique_and_keys_are_listed_in_pages() {
     identity.revoke_key(&KeyRef::Id(ids[0]), &Actor::node()).await.unwrap();
     let listed = async |revoked, after| -> Vec<[u8; 16]> {
         identity
-            .list_keys(revoked, ListPage::behind(after))
+            .list_keys(revoked, ListPage::starting_after(after))
             .await
             .unwrap()
             .iter()

@@ -4,10 +4,10 @@
 //! thousand records reduce to a handful of totals.
 
 use super::period::QUARTER_US;
-use super::record::{Intent, Settled, Status};
+use super::record::{Intent, SettledAttempt, Status};
 use super::summary::{COST_MAX, TOKENS_MAX};
-use crate::db::Change;
-use crate::db::sql::{Query, sql_of};
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, dynamic_sql};
 use std::collections::BTreeMap;
 
 /// The maximum number of totals in one statement; a power of two.
@@ -18,7 +18,7 @@ const COLUMNS: &str = "quarter, day, session_id, key_id, user_id, team_id, model
 
 /// The dimensions by which records are grouped.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Shared<'a> {
+struct GroupKey<'a> {
     quarter: u64,
     day: u64,
     key: [u8; 16],
@@ -35,14 +35,14 @@ struct Shared<'a> {
 type Sum = [u64; 8];
 
 /// The amounts that a batch adds to the totals.
-pub(super) struct Sums<'a>(BTreeMap<Shared<'a>, Sum>);
+pub(super) struct BatchTotals<'a>(BTreeMap<GroupKey<'a>, Sum>);
 
-impl<'a> Sums<'a> {
+impl<'a> BatchTotals<'a> {
     /// Aggregates a batch. Returns `None` if there would be more than half as many totals as records.
-    pub(super) fn of(rows: &'a [(Intent, Settled)]) -> Option<Self> {
+    pub(super) fn from_rows(rows: &'a [(Intent, SettledAttempt)]) -> Option<Self> {
         let mut sums = BTreeMap::new();
         for (intent, settled) in rows {
-            let shared = Shared {
+            let shared = GroupKey {
                 quarter: intent.started_wall_us / QUARTER_US,
                 day: intent.counted.windows.day,
                 key: intent.key_id,
@@ -72,23 +72,23 @@ impl<'a> Sums<'a> {
     }
 
     /// Adds these amounts to the totals in the database.
-    pub(super) async fn add(&self, change: &mut Change) -> Result<(), sqlx::Error> {
+    pub(super) async fn add(&self, change: &mut DbTransaction) -> Result<(), sqlx::Error> {
         let sums: Vec<_> = self.0.iter().collect();
         let mut rest = &sums[..];
         while !rest.is_empty() {
             // Powers of two keep the number of prepared statements small.
             let (now, later) = rest.split_at((1 << rest.len().ilog2()).min(STATEMENT_MAX));
-            change.run(addition(now)).await?;
+            change.run(add_totals_query(now)).await?;
             rest = later;
         }
         Ok(())
     }
 }
 
-fn addition(sums: &[(&Shared<'_>, &Sum)]) -> Query {
+fn add_totals_query(sums: &[(&GroupKey<'_>, &Sum)]) -> Query {
     let row = format!("({})", vec!["?"; COLUMNS.split(", ").count()].join(", "));
     let values = vec![row; sums.len()].join(", ");
-    let query = sql_of(format!("INSERT INTO usage_added ({COLUMNS}) VALUES {values}"));
+    let query = dynamic_sql(format!("INSERT INTO usage_added ({COLUMNS}) VALUES {values}"));
     sums.iter().fold(query, |query, (of, sum)| {
         let query = query.bind(of.quarter).bind(of.day).bind(of.session).bind(of.key).bind(of.user).bind(of.team);
         let query = query.bind(of.model).bind(of.provider).bind(of.tag);

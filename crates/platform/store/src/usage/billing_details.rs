@@ -3,9 +3,9 @@
 //! SQL stores the details as words such as `cached=1200 class=flex`. The journal stores the numbers in [`NAMES`] after
 //! a bit mask and, from version 9, the remaining words as text.
 
-use dialects::chat::{BilledAs, HostedCalls, ImageOptions, MediaTokens, Units, Usage};
-use dialects::endpoints::{KINDS, Kind, Unit};
-use gateway_config::prices::Terms;
+use dialects::chat::{BillingTier, HostedCalls, ImageOptions, MediaTokens, Units, Usage};
+use dialects::endpoints::{EndpointKind, KINDS, Unit};
+use gateway_config::prices::BillingTerms;
 use std::fmt::Write;
 
 const NAMES: [&str; 19] = [
@@ -29,22 +29,22 @@ const NAMES: [&str; 19] = [
     "repeated",
     "repeated_percent",
 ];
-const CLASSES: [(BilledAs, &str); 6] = [
-    (BilledAs::Standard, "standard"),
-    (BilledAs::Priority, "priority"),
-    (BilledAs::Flex, "flex"),
-    (BilledAs::Batch, "batch"),
-    (BilledAs::Ultrafast, "ultrafast"),
-    (BilledAs::Unknown, "unknown"),
+const CLASSES: [(BillingTier, &str); 6] = [
+    (BillingTier::Standard, "standard"),
+    (BillingTier::Priority, "priority"),
+    (BillingTier::Flex, "flex"),
+    (BillingTier::Batch, "batch"),
+    (BillingTier::Ultrafast, "ultrafast"),
+    (BillingTier::Unknown, "unknown"),
 ];
 /// The index of the service tier, which follows the named numbers.
-const CLASS: usize = NAMES.len();
+const CLASS_INDEX: usize = NAMES.len();
 /// The index of the endpoint type's number. That number is 0 for chat and embeddings.
-const KIND: usize = CLASS + 1;
+const KIND_INDEX: usize = CLASS_INDEX + 1;
 
 /// The order of the numbers in the journal. They form two groups, each preceded by its bit mask.
-pub(super) const IN_JOURNAL: [&[usize]; 2] =
-    [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND]];
+pub(super) const JOURNAL_ORDER: [&[usize]; 2] =
+    [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS_INDEX], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND_INDEX]];
 
 /// The names of the words that version 9 of the journal added. `media_read` and `media_written` hold images for the image endpoints and audio
 /// for all others, so those counts do not appear here again.
@@ -57,15 +57,15 @@ const OTHER_NAMES: [&str; 6] = ["maps_searches", "size", "quality", "conservativ
 
 /// The billing details of one attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Billed {
-    pub(super) numbers: [u32; KIND + 1],
+pub struct BillingDetails {
+    pub(super) numbers: [u32; KIND_INDEX + 1],
     /// The words that have no place in `numbers`.
     pub(super) words: String,
 }
 
-impl Billed {
+impl BillingDetails {
     /// Records an attempt's usage. `is_dealt` means that the attempt has a marketplace price.
-    pub fn of(usage: &Usage, terms: Terms, is_dealt: bool) -> Self {
+    pub fn from_usage(usage: &Usage, terms: BillingTerms, is_dealt: bool) -> Self {
         let [percent, percent_1h] = if usage.cache_written > 0 { terms.cache_write_percent } else { [0; 2] };
         let [cached, written, written_1h, percent, percent_1h] =
             [usage.cached, usage.cache_written, usage.cache_written_long, percent, percent_1h]
@@ -97,7 +97,7 @@ impl Billed {
             usage.repeated_at_percent.is_some().into(),
             usage.repeated_at_percent.unwrap_or(0).into(),
             class,
-            terms.kind.map_or(0, Kind::number),
+            terms.kind.map_or(0, EndpointKind::number),
         ];
         let mut billed = Self { numbers, words: String::new() };
         let counts = media.into_iter().flat_map(|tokens| [tokens.input, tokens.cached, tokens.output]);
@@ -139,8 +139,8 @@ impl Billed {
     }
 
     /// Returns the endpoint type, or `None` for chat and embeddings.
-    pub fn kind(&self) -> Option<&'static Kind> {
-        Kind::numbered(self.numbers[KIND])
+    pub fn kind(&self) -> Option<&'static EndpointKind> {
+        EndpointKind::from_number(self.numbers[KIND_INDEX])
     }
 
     /// Formats the usage in units other than tokens, e.g. `seconds=12.5`.
@@ -160,7 +160,7 @@ impl Billed {
 
     /// Restores the usage without its sub-requests, and the terms. Returns `None` if the attempt was not charged at the
     /// requested model's price.
-    pub fn usage(&self, prompt: u64, completion: u64) -> Option<(Usage, Terms)> {
+    pub fn usage(&self, prompt: u64, completion: u64) -> Option<(Usage, BillingTerms)> {
         let [
             cached,
             written,
@@ -212,25 +212,25 @@ impl Billed {
                 maps_searches: count("maps_searches"),
                 ..HostedCalls::default()
             },
-            billed_as: CLASSES.get(class as usize).map_or(BilledAs::Unknown, |(class, _)| *class),
+            billed_as: CLASSES.get(class as usize).map_or(BillingTier::Unknown, |(class, _)| *class),
             in_region: in_region > 0,
             ..Usage::default()
         };
         let cache_write_percent = [percent.into(), percent_1h.into()];
-        let terms = Terms { cache_write_percent, kind: self.kind(), is_conservative: count("conservative") > 0 };
+        let terms = BillingTerms { cache_write_percent, kind: self.kind(), is_conservative: count("conservative") > 0 };
         (dealt == 0 && self.values("served_by").next().is_none()).then_some((usage, terms))
     }
 
     /// Formats the details for the `billed` column.
-    pub fn written(&self) -> String {
+    pub fn encode(&self) -> String {
         let numbers = NAMES
             .iter()
             .zip(self.numbers)
             .filter(|(_, value)| *value > 0)
             .map(|(name, value)| format!("{name}={value}"));
         let class = CLASSES
-            .get(self.numbers[CLASS] as usize)
-            .filter(|_| self.numbers[CLASS] > 0)
+            .get(self.numbers[CLASS_INDEX] as usize)
+            .filter(|_| self.numbers[CLASS_INDEX] > 0)
             .map(|(_, name)| format!("class={name}"));
         let kind = self.kind().map(|kind| format!("kind={}", kind.name));
         let words = Some(self.words.clone()).filter(|words| !words.is_empty());
@@ -242,8 +242,10 @@ impl Billed {
         let mut read = Self::default();
         for part in text.split_whitespace() {
             match part.split_once('=')? {
-                ("class", name) => read.numbers[CLASS] = CLASSES.iter().position(|(_, known)| *known == name)? as u32,
-                ("kind", name) => read.numbers[KIND] = KINDS.iter().find(|kind| kind.name == name)?.number(),
+                ("class", name) => {
+                    read.numbers[CLASS_INDEX] = CLASSES.iter().position(|(_, known)| *known == name)? as u32
+                }
+                ("kind", name) => read.numbers[KIND_INDEX] = KINDS.iter().find(|kind| kind.name == name)?.number(),
                 (name, value) if MEDIA_NAMES.as_flattened().contains(&name) || OTHER_NAMES.contains(&name) => {
                     read.add(name, value)
                 }
@@ -255,7 +257,7 @@ impl Billed {
 }
 
 /// Returns the index in [`MEDIA_NAMES`] of the modality that `media_read` and `media_written` count.
-fn own_media(kind: Option<&Kind>) -> usize {
+fn own_media(kind: Option<&EndpointKind>) -> usize {
     kind.is_some_and(|kind| kind.unit == Unit::Image).into()
 }
 
@@ -271,7 +273,7 @@ mod tests {
             cached: 1,
             cache_written: 3,
             cache_written_long: 2,
-            billed_as: BilledAs::Flex,
+            billed_as: BillingTier::Flex,
             in_region: true,
             hosted: HostedCalls {
                 web_searches: 4,
@@ -287,18 +289,21 @@ mod tests {
             ..Usage::default()
         };
         for kind in [None, Some(KINDS[1])] {
-            let mut billed =
-                Billed::of(&usage, Terms { cache_write_percent: [125, 200], kind, is_conservative: true }, false);
+            let mut billed = BillingDetails::from_usage(
+                &usage,
+                BillingTerms { cache_write_percent: [125, 200], kind, is_conservative: true },
+                false,
+            );
             billed.add_sub_call(Some("a=b"), &usage, 40);
             billed.add_sub_call(None, &usage, 2);
-            let read = Billed::parse(&billed.written()).unwrap();
+            let read = BillingDetails::parse(&billed.encode()).unwrap();
             let (restored, terms) = read.usage(90, 9).unwrap();
             assert_eq!((&restored, read.sub_call_nano_usd()), (&usage, 42));
             assert_eq!((terms.cache_write_percent, terms.kind, terms.is_conservative), ([125, 200], kind, true));
             assert_eq!(read.for_previous_release().is_some(), kind.is_some());
         }
-        assert_eq!(Billed::of(&Usage::default(), Terms::default(), false).written(), "");
-        assert!(Billed::of(&usage, Terms::default(), true).usage(1, 1).is_none());
-        assert_eq!(Billed::parse("seconds=4"), None);
+        assert_eq!(BillingDetails::from_usage(&Usage::default(), BillingTerms::default(), false).encode(), "");
+        assert!(BillingDetails::from_usage(&usage, BillingTerms::default(), true).usage(1, 1).is_none());
+        assert_eq!(BillingDetails::parse("seconds=4"), None);
     }
 }

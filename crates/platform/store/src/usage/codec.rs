@@ -6,10 +6,10 @@
 //! `synced` is the length of the segment that was known to be on disk when the record was written. Invalid data before
 //! that offset is corruption. Invalid data after it may be a torn write.
 
-use super::billing_details::{Billed, IN_JOURNAL};
-use super::decisions::{Decision, FORM};
-use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
-use ledger::model::{Counted, Epoch, Incarnation, Priority, Windows};
+use super::billing_details::{BillingDetails, JOURNAL_ORDER};
+use super::decisions::{BINCODE_CONFIG, Decision};
+use super::record::{CallId, IncompleteReason, Intent, RequestId, SettledAttempt, Status};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, Priority, Windows};
 use std::sync::Arc;
 
 /// The newest record version. All earlier versions remain readable.
@@ -21,12 +21,12 @@ use std::sync::Arc;
 /// - Version 6 added guardrail matches.
 /// - Version 7 added tags and quarter hours.
 /// - Version 8 added provider request IDs, billing details and decisions.
-/// - Version 9 added the words of [`Billed`], and is written only for a record that has any.
+/// - Version 9 added the words of [`BillingDetails`], and is written only for a record that has any.
 const VERSION: u8 = 9;
 const VERSION_WITH_TERMS: u8 = 8;
 /// The version written for a record that needs neither version 8 nor 9, so that the previous release can read it.
-const VERSION_BEFORE: u8 = 7;
-const HEAD: usize = 8;
+const COMPAT_VERSION: u8 = 7;
+const HEADER_LEN: usize = 8;
 const LENGTH_MIN: usize = 10;
 const LENGTH_MAX: usize = 8 * 1024;
 const STRING_MAX: usize = 512;
@@ -46,7 +46,7 @@ pub(super) enum Record {
     /// An attempt that is about to be sent.
     Intent(Intent),
     /// A completed attempt. The record repeats the intent, so that it yields a usage record on its own.
-    Settled(Intent, Settled),
+    Settled(Intent, SettledAttempt),
     /// An attempt that was never sent and has no usage record.
     Void(CallId),
     /// A decision about a request, in its encoded form.
@@ -69,44 +69,44 @@ pub(super) enum Frame {
 
 /// A record to encode, which borrows its data.
 #[derive(Clone, Copy)]
-pub(super) enum Write<'a> {
+pub(super) enum RecordRef<'a> {
     Header { segment: u64, boot_id: &'a str },
     Intent(&'a Intent),
-    Settled(&'a Intent, &'a Settled),
+    Settled(&'a Intent, &'a SettledAttempt),
     Void(CallId),
     Decision(&'a Decision),
 }
 
 /// Replaces the content of `buffer` with one encoded record.
-pub(super) fn encode(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
+pub(super) fn encode(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     buffer.clear();
     append(buffer, write, synced);
 }
 
 /// Appends one encoded record to `buffer`.
-pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
+pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     let begin = buffer.len();
-    buffer.extend_from_slice(&[0; HEAD]);
+    buffer.extend_from_slice(&[0; HEADER_LEN]);
     buffer.extend_from_slice(&synced.to_le_bytes());
     let has_newest =
-        matches!(write, Write::Settled(_, settled) if settled.id_at_provider.is_some() || settled.billed.is_some());
+        matches!(write, RecordRef::Settled(_, settled) if settled.id_at_provider.is_some() || settled.billed.is_some());
     buffer.push(match write {
-        Write::Settled(_, Settled { billed: Some(billed), .. }) if !billed.words.is_empty() => VERSION,
-        Write::Decision(_) => VERSION_WITH_TERMS,
+        RecordRef::Settled(_, SettledAttempt { billed: Some(billed), .. }) if !billed.words.is_empty() => VERSION,
+        RecordRef::Decision(_) => VERSION_WITH_TERMS,
         _ if has_newest => VERSION_WITH_TERMS,
-        _ => VERSION_BEFORE,
+        _ => COMPAT_VERSION,
     });
     match write {
-        Write::Header { segment, boot_id } => {
+        RecordRef::Header { segment, boot_id } => {
             buffer.push(KIND_HEADER);
             put(buffer, segment);
             put_string(buffer, boot_id);
         }
-        Write::Intent(intent) => {
+        RecordRef::Intent(intent) => {
             buffer.push(KIND_INTENT);
             put_intent(buffer, intent);
         }
-        Write::Settled(intent, settled) => {
+        RecordRef::Settled(intent, settled) => {
             buffer.push(KIND_SETTLED);
             put_intent(buffer, intent);
             put_settled(buffer, settled);
@@ -116,26 +116,27 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
             }
             settled.billed.iter().for_each(|billed| put_billed(buffer, billed));
         }
-        Write::Void(call) => {
+        RecordRef::Void(call) => {
             buffer.push(KIND_VOID);
             put_call(buffer, call);
         }
-        Write::Decision(decision) => {
+        RecordRef::Decision(decision) => {
             buffer.push(KIND_DECISION);
-            bincode::encode_into_std_write(decision, buffer, FORM).expect("memory takes all that is written to it");
+            bincode::encode_into_std_write(decision, buffer, BINCODE_CONFIG)
+                .expect("memory takes all that is written to it");
         }
     }
     let buffer = &mut buffer[begin..];
     // Strings are truncated, so a record is far smaller than 4 GiB.
-    let length = u32::try_from(buffer.len() - HEAD).unwrap_or(u32::MAX);
-    let crc = crc32fast::hash(&buffer[HEAD..]);
+    let length = u32::try_from(buffer.len() - HEADER_LEN).unwrap_or(u32::MAX);
+    let crc = crc32fast::hash(&buffer[HEADER_LEN..]);
     buffer[..4].copy_from_slice(&length.to_le_bytes());
-    buffer[4..HEAD].copy_from_slice(&crc.to_le_bytes());
+    buffer[4..HEADER_LEN].copy_from_slice(&crc.to_le_bytes());
 }
 
 /// Decodes the record at the start of `bytes`.
 pub(super) fn decode(bytes: &[u8]) -> Frame {
-    let mut head = Fields { rest: bytes, version: VERSION };
+    let mut head = RecordReader { rest: bytes, version: VERSION };
     let (Some(length), Some(crc)) = (head.u32(), head.u32()) else { return Frame::Short };
     let length = length as usize;
     if !(LENGTH_MIN..=LENGTH_MAX).contains(&length) {
@@ -145,7 +146,7 @@ pub(super) fn decode(bytes: &[u8]) -> Frame {
     if crc32fast::hash(body) != crc {
         return Frame::Bad("checksum mismatch");
     }
-    let mut fields = Fields { rest: body, version: VERSION };
+    let mut fields = RecordReader { rest: body, version: VERSION };
     let (Some(synced), Some(version), Some(kind)) = (fields.u64(), fields.u8(), fields.u8()) else {
         return Frame::Bad("incomplete record");
     };
@@ -154,7 +155,7 @@ pub(super) fn decode(bytes: &[u8]) -> Frame {
     }
     fields.version = version;
     match fields.record(kind) {
-        Some(record) if fields.rest.is_empty() => Frame::Whole { record, bytes: HEAD + length, synced },
+        Some(record) if fields.rest.is_empty() => Frame::Whole { record, bytes: HEADER_LEN + length, synced },
         _ => Frame::Bad("unknown record format"),
     }
 }
@@ -173,8 +174,8 @@ fn put_string(buffer: &mut Vec<u8>, text: &str) {
 }
 
 /// Encodes billing details. The second group of numbers is omitted if it is all zero and no words follow.
-fn put_billed(buffer: &mut Vec<u8>, Billed { numbers, words }: &Billed) {
-    for (nth, places) in IN_JOURNAL.into_iter().enumerate() {
+fn put_billed(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: &BillingDetails) {
+    for (nth, places) in JOURNAL_ORDER.into_iter().enumerate() {
         let numbers = places.iter().map(|place| numbers[*place]);
         let set = numbers.clone().enumerate().fold(0u16, |set, (bit, number)| set | u16::from(number > 0) << bit);
         if nth == 0 || set != 0 || !words.is_empty() {
@@ -232,15 +233,15 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
 
 /// The reasons for an incomplete cost, stored in the bits above the streaming flag. Releases that predate these bits
 /// still read the record, but treat the attempt as streamed.
-const INCOMPLETE: [Option<Incomplete>; 4] =
-    [None, Some(Incomplete::Unpriced), Some(Incomplete::Estimated), Some(Incomplete::Implausible)];
+const INCOMPLETE: [Option<IncompleteReason>; 4] =
+    [None, Some(IncompleteReason::Unpriced), Some(IncompleteReason::Estimated), Some(IncompleteReason::Implausible)];
 
-fn flags(settled: &Settled) -> u8 {
+fn flags(settled: &SettledAttempt) -> u8 {
     let reason = INCOMPLETE.iter().position(|reason| *reason == settled.incomplete).unwrap_or(0);
     (reason as u8) << 1 | u8::from(settled.streamed)
 }
 
-fn put_settled(buffer: &mut Vec<u8>, settled: &Settled) {
+fn put_settled(buffer: &mut Vec<u8>, settled: &SettledAttempt) {
     buffer.push(match settled.status {
         Status::Ok => 0,
         Status::Cut => 1,
@@ -257,12 +258,12 @@ fn put_settled(buffer: &mut Vec<u8>, settled: &Settled) {
 }
 
 /// A cursor over the remaining bytes of a record, with the record's version.
-struct Fields<'a> {
+struct RecordReader<'a> {
     rest: &'a [u8],
     version: u8,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> RecordReader<'a> {
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(count)?;
         self.rest = rest;
@@ -306,7 +307,7 @@ impl<'a> Fields<'a> {
         Some(match kind {
             KIND_HEADER => Record::Header { segment: self.u64()?, boot_id: self.string()?.to_owned() },
             KIND_INTENT => Record::Intent(self.intent()?),
-            KIND_SETTLED => Record::Settled(self.intent()?, self.settled()?),
+            KIND_SETTLED => Record::Settled(self.intent()?, self.read_outcome()?),
             KIND_VOID => Record::Void(self.call()?),
             KIND_DECISION if self.version >= 8 => Record::Decision(self.take(self.rest.len())?.to_vec()),
             _ => return None,
@@ -331,18 +332,18 @@ impl<'a> Fields<'a> {
             priority: Priority(self.u8()?),
             tokens_reserved: self.u64()?,
             started_wall_us: self.u64()?,
-            epoch: Epoch(self.since(2, Self::u64)?),
-            spent: self.since(2, Self::u64)?,
-            cost_reserved_nano_usd: self.since(3, Self::u64)?,
-            counted: self.since(3, Self::counted)?,
-            session: self.since(5, Self::id)?,
-            tag: self.since(7, Self::text)?,
+            epoch: Epoch(self.since_version(2, Self::u64)?),
+            spent: self.since_version(2, Self::u64)?,
+            cost_reserved_nano_usd: self.since_version(3, Self::u64)?,
+            counted: self.since_version(3, Self::read_counted)?,
+            session: self.since_version(5, Self::id)?,
+            tag: self.since_version(7, Self::text)?,
         };
-        intent.counted.windows.quarter = self.since(7, Self::u64)?;
+        intent.counted.windows.quarter = self.since_version(7, Self::u64)?;
         Some(intent)
     }
 
-    fn settled(&mut self) -> Option<Settled> {
+    fn read_outcome(&mut self) -> Option<SettledAttempt> {
         let status = match self.u8()? {
             0 => Status::Ok,
             1 => Status::Cut,
@@ -354,7 +355,7 @@ impl<'a> Fields<'a> {
         let charged_tokens = self.u64()?;
         let http_status = self.u16()?;
         let flags = self.u8()?;
-        Some(Settled {
+        Some(SettledAttempt {
             status,
             prompt_tokens,
             completion_tokens,
@@ -364,16 +365,16 @@ impl<'a> Fields<'a> {
             incomplete: *INCOMPLETE.get(usize::from(flags >> 1))?,
             latency_us: self.u64()?,
             wait_us: self.u64()?,
-            cost_nano_usd: self.since(3, Self::u64)?,
-            findings: self.since(6, Self::text)?,
-            id_at_provider: self.since(8, Self::text)?,
-            billed: if self.version < 8 || self.rest.is_empty() { None } else { Some(self.billed()?) },
+            cost_nano_usd: self.since_version(3, Self::u64)?,
+            findings: self.since_version(6, Self::text)?,
+            id_at_provider: self.since_version(8, Self::text)?,
+            billed: if self.version < 8 || self.rest.is_empty() { None } else { Some(self.billing_details()?) },
         })
     }
 
-    fn billed(&mut self) -> Option<Billed> {
-        let mut billed = Billed::default();
-        for places in IN_JOURNAL {
+    fn billing_details(&mut self) -> Option<BillingDetails> {
+        let mut billed = BillingDetails::default();
+        for places in JOURNAL_ORDER {
             let set = if self.rest.is_empty() { 0 } else { self.u16()? };
             for (_, place) in places.iter().enumerate().filter(|(bit, _)| set & 1 << bit != 0) {
                 billed.numbers[*place] = self.u32()?;
@@ -391,14 +392,14 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a field that was added in `version`. Older records yield the default value.
-    fn since<T: Default>(&mut self, version: u8, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+    fn since_version<T: Default>(&mut self, version: u8, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         if self.version < version { Some(T::default()) } else { read(self) }
     }
 
-    fn counted(&mut self) -> Option<Counted> {
+    fn read_counted(&mut self) -> Option<CountedQuotas> {
         let windows = Windows { day: self.u64()?, month: self.u64()?, quarter: 0 };
         let quotas = if self.version > 3 { self.u64()? } else { self.u16()?.into() };
-        Some(Counted { windows, quotas })
+        Some(CountedQuotas { windows, quotas })
     }
 }
 
@@ -414,11 +415,11 @@ mod tests {
         let chat: &[u8] = &[0b1, 0b100, 7, 0, 0, 0, 2, 0, 0, 0];
         let drawn: &[u8] = &[0, 0, 0b100, 0, 3, 0, 0, 0];
         for (said, bytes) in [("cached=7 class=flex", chat), ("images=3", drawn)] {
-            let billed = Billed::parse(said).unwrap();
+            let billed = BillingDetails::parse(said).unwrap();
             let mut written = Vec::new();
             put_billed(&mut written, &billed);
             assert_eq!(written, bytes);
-            assert_eq!(Fields { rest: bytes, version: 8 }.billed(), Some(billed));
+            assert_eq!(RecordReader { rest: bytes, version: 8 }.billing_details(), Some(billed));
         }
     }
 
@@ -430,40 +431,43 @@ mod tests {
         full.epoch = Epoch(4);
         full.spent = 1_234;
         full.cost_reserved_nano_usd = 11;
-        full.counted = Counted { windows: Windows { day: 20_000, month: 680, quarter: 0 }, quotas: 0x0fff };
+        full.counted = CountedQuotas { windows: Windows { day: 20_000, month: 680, quarter: 0 }, quotas: 0x0fff };
         let mut many = full.clone();
         many.counted.quotas = 1 << 60;
         let mut of_session = full.clone();
         of_session.session = Some([4; 16]);
-        let unsure = |reason| Settled { incomplete: Some(reason), ..settled(6) };
-        let found = Settled { findings: Some("card=monitor:1 email=redact:2".into()), ..settled(8) };
+        let unsure = |reason| SettledAttempt { incomplete: Some(reason), ..settled(6) };
+        let found = SettledAttempt { findings: Some("card=monitor:1 email=redact:2".into()), ..settled(8) };
         let tagged = Intent { tag: Some("größer".into()), ..full.clone() };
         let mut of_hour = full.clone();
         of_hour.counted.windows.quarter = 1_992_763;
-        let named = Settled { id_at_provider: Some("req_011CSHoEeqs5C35K2UUqR7Fy".into()), ..found.clone() };
+        let named = SettledAttempt { id_at_provider: Some("req_011CSHoEeqs5C35K2UUqR7Fy".into()), ..found.clone() };
         vec![
             Record::Intent(tagged.clone()),
             Record::Intent(of_hour),
-            Record::Settled(tagged.clone(), Settled { billed: Billed::parse("cached=7 class=flex"), ..settled(9) }),
             Record::Settled(
                 tagged.clone(),
-                Settled { billed: Billed::parse("cached=7 sub_call=m,1,2,3"), ..settled(9) },
+                SettledAttempt { billed: BillingDetails::parse("cached=7 class=flex"), ..settled(9) },
+            ),
+            Record::Settled(
+                tagged.clone(),
+                SettledAttempt { billed: BillingDetails::parse("cached=7 sub_call=m,1,2,3"), ..settled(9) },
             ),
             Record::Settled(tagged.clone(), settled(9)),
             Record::Settled(tagged.clone(), named),
             Record::Settled(tagged, found.clone()),
-            Record::Settled(many, unsure(Incomplete::Unpriced)),
+            Record::Settled(many, unsure(IncompleteReason::Unpriced)),
             Record::Header { segment: 3, boot_id: "boot".into() },
             Record::Intent(intent(1)),
             Record::Void(intent(3).call),
             Record::Intent(full.clone()),
             Record::Settled(full, settled(5)),
             Record::Intent(of_session.clone()),
-            Record::Settled(of_session, Settled { streamed: true, ..unsure(Incomplete::Implausible) }),
-            Record::Settled(intent(4), unsure(Incomplete::Estimated)),
-            Record::Settled(intent(2), Settled { status: Status::Lost, streamed: true, ..settled(u64::MAX) }),
+            Record::Settled(of_session, SettledAttempt { streamed: true, ..unsure(IncompleteReason::Implausible) }),
+            Record::Settled(intent(4), unsure(IncompleteReason::Estimated)),
+            Record::Settled(intent(2), SettledAttempt { status: Status::Lost, streamed: true, ..settled(u64::MAX) }),
             Record::Settled(intent(8), found),
-            Record::Decision(bincode::encode_to_vec(refused(1, 7), FORM).unwrap()),
+            Record::Decision(bincode::encode_to_vec(refused(1, 7), BINCODE_CONFIG).unwrap()),
         ]
     }
 
@@ -474,11 +478,13 @@ mod tests {
     fn written(record: &Record, synced: u64) -> Vec<u8> {
         let mut buffer = vec![1, 2, 3];
         let write = match record {
-            Record::Header { segment, boot_id } => Write::Header { segment: *segment, boot_id },
-            Record::Intent(intent) => Write::Intent(intent),
-            Record::Settled(intent, settled) => Write::Settled(intent, settled),
-            Record::Void(call) => Write::Void(*call),
-            Record::Decision(bytes) => Write::Decision(&bincode::decode_from_slice(bytes, FORM).unwrap().0),
+            Record::Header { segment, boot_id } => RecordRef::Header { segment: *segment, boot_id },
+            Record::Intent(intent) => RecordRef::Intent(intent),
+            Record::Settled(intent, settled) => RecordRef::Settled(intent, settled),
+            Record::Void(call) => RecordRef::Void(*call),
+            Record::Decision(bytes) => {
+                RecordRef::Decision(&bincode::decode_from_slice(bytes, BINCODE_CONFIG).unwrap().0)
+            }
         };
         encode(&mut buffer, write, synced);
         buffer
@@ -487,7 +493,7 @@ mod tests {
     #[test]
     fn journals_from_earlier_builds_are_fully_decoded() {
         let mut versions = BTreeSet::new();
-        for stored in support::Stored::all().unwrap() {
+        for stored in support::StorageFixture::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
             let mut ended = 0;
@@ -497,7 +503,7 @@ mod tests {
                 let mut rest = &bytes[..];
                 while !rest.is_empty() {
                     let Frame::Whole { record, bytes, synced } = decode(rest) else { panic!("{:?}", decode(rest)) };
-                    versions.insert(rest[HEAD + 8]);
+                    versions.insert(rest[HEADER_LEN + 8]);
                     let Frame::Whole { record: again, .. } = decode(&written(&record, synced)) else {
                         panic!("{record:?}")
                     };
@@ -529,9 +535,8 @@ mod tests {
             let has_id =
                 matches!(&record, Record::Settled(_, end) if end.id_at_provider.is_some() || end.billed.is_some());
             let has_id = has_id || matches!(record, Record::Decision(_));
-            let has_words =
-                matches!(&record, Record::Settled(_, Settled { billed: Some(billed), .. }) if !billed.words.is_empty());
-            assert_eq!(bytes_of(&record)[HEAD + 8], 7 + u8::from(has_id) + u8::from(has_words), "{record:?}");
+            let has_words = matches!(&record, Record::Settled(_, SettledAttempt { billed: Some(billed), .. }) if !billed.words.is_empty());
+            assert_eq!(bytes_of(&record)[HEADER_LEN + 8], 7 + u8::from(has_id) + u8::from(has_words), "{record:?}");
         }
     }
 
@@ -553,21 +558,21 @@ mod tests {
     #[test]
     fn a_newer_version_is_distinguished_from_corruption() {
         let mut bytes = bytes_of(&samples()[6]);
-        of_version(&mut bytes, VERSION + 1);
+        set_version(&mut bytes, VERSION + 1);
         assert_eq!(decode(&bytes), Frame::Newer(VERSION + 1));
     }
 
     #[test]
     fn records_of_versions_before_the_first_release_are_read() {
-        let record = Record::Settled(intent(1), Settled { cost_nano_usd: 0, ..settled(5) });
+        let record = Record::Settled(intent(1), SettledAttempt { cost_nano_usd: 0, ..settled(5) });
         for (version, added) in [(2, MONEY), (1, MONEY + LEASE)] {
             let mut bytes = bytes_of(&record);
             bytes.truncate(bytes.len() - 8 - 2);
             let at = bytes.len() - SETTLED;
             bytes.drain(at - LATER - added..at);
-            let length = u32::try_from(bytes.len() - HEAD).unwrap();
+            let length = u32::try_from(bytes.len() - HEADER_LEN).unwrap();
             bytes[..4].copy_from_slice(&length.to_le_bytes());
-            of_version(&mut bytes, version);
+            set_version(&mut bytes, version);
             assert_eq!(
                 decode(&bytes),
                 Frame::Whole { record: record.clone(), bytes: bytes.len(), synced: 77 },
@@ -583,16 +588,16 @@ mod tests {
     const MONEY: usize = 3 * 8 + 2;
     const LATER: usize = 6 + 1 + 2 + 8;
 
-    fn of_version(bytes: &mut [u8], version: u8) {
-        bytes[HEAD + 8] = version;
-        let crc = crc32fast::hash(&bytes[HEAD..]);
-        bytes[4..HEAD].copy_from_slice(&crc.to_le_bytes());
+    fn set_version(bytes: &mut [u8], version: u8) {
+        bytes[HEADER_LEN + 8] = version;
+        let crc = crc32fast::hash(&bytes[HEADER_LEN..]);
+        bytes[4..HEADER_LEN].copy_from_slice(&crc.to_le_bytes());
     }
 
     #[test]
     fn findings_that_do_not_fit_are_omitted_entirely() {
         let text = (0..400).map(|rule| format!("rule_{rule:03}=monitor:1")).collect::<Vec<_>>().join(" ");
-        let found = Settled { findings: Some(text.as_str().into()), ..settled(1) };
+        let found = SettledAttempt { findings: Some(text.as_str().into()), ..settled(1) };
         let Frame::Whole { record: Record::Settled(_, read), .. } =
             decode(&bytes_of(&Record::Settled(intent(1), found)))
         else {

@@ -6,7 +6,7 @@ use crate::db::Database;
 use crate::db::sql::sql;
 use gateway_config::calendar::Calendar;
 
-const OF_DAY: u64 = 96;
+const QUARTERS_PER_DAY: u64 = 96;
 
 /// A mapping from quarter hours to quota days and months, for the range that has data.
 pub(super) struct Days {
@@ -17,23 +17,23 @@ pub(super) struct Days {
 }
 
 impl Days {
-    pub(super) async fn of(database: &Database, period: Period, calendar: &Calendar) -> Result<Self, sqlx::Error> {
+    pub(super) async fn load(database: &Database, period: Period, calendar: &Calendar) -> Result<Self, sqlx::Error> {
         let span = sql("SELECT coalesce((SELECT min(quarter) FROM usage_quarters), 0) AS first, \
                     coalesce((SELECT max(quarter) FROM usage_quarters), 0) AS last");
-        let span = database.first(span).await?;
+        let span = database.fetch_optional(span).await?;
         let [first, last] = match span {
-            Some(row) => [row.whole("first")?, row.whole("last")?],
+            Some(row) => [row.unsigned("first")?, row.unsigned("last")?],
             None => [0, 0],
         };
         // Limit the range to the requested period, plus one day on each side.
         let [from, to] = [period.earliest_us(), period.end_us()].map(|us| us / QUARTER_US);
-        let last = last.min(to.saturating_add(OF_DAY));
-        let first = first.max(from.saturating_sub(OF_DAY)).min(last);
-        let ahead_at = |quarter: u64| calendar.quarters_ahead(quarter * QUARTER_US);
+        let last = last.min(to.saturating_add(QUARTERS_PER_DAY));
+        let first = first.max(from.saturating_sub(QUARTERS_PER_DAY)).min(last);
+        let ahead_at = |quarter: u64| calendar.utc_offset_quarters(quarter * QUARTER_US);
         let mut ahead = vec![(first, ahead_at(first))];
         let mut before = first;
         while before < last {
-            let next = (before + OF_DAY).min(last);
+            let next = (before + QUARTERS_PER_DAY).min(last);
             let was = ahead_at(before);
             let is = ahead_at(next);
             if was != is {
@@ -48,8 +48,8 @@ impl Days {
             before = next;
         }
         // A quota day can differ from the UTC day by one.
-        let first = (first / OF_DAY).saturating_sub(2);
-        let last = last / OF_DAY + 2;
+        let first = (first / QUARTERS_PER_DAY).saturating_sub(2);
+        let last = last / QUARTERS_PER_DAY + 2;
         let month = |day: u64| date(day).get(..7).map(str::to_owned);
         let months = (first..=last).filter(|&day| day == first || month(day) != month(day - 1)).collect();
         Ok(Self { ahead, months })
@@ -69,7 +69,7 @@ impl Days {
             is = *was;
         }
         let ahead = if cases.is_empty() { last.to_string() } else { format!("CASE {cases}ELSE {is} END") };
-        format!("CASE WHEN day > 0 THEN day ELSE ({at} + {ahead}) / {OF_DAY} END")
+        format!("CASE WHEN day > 0 THEN day ELSE ({at} + {ahead}) / {QUARTERS_PER_DAY} END")
     }
 
     /// Returns the SQL expression for the first day of the month that contains the day `d`.

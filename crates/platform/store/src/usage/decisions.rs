@@ -11,16 +11,19 @@ mod record;
 mod repairs;
 mod table;
 
-pub use limit::{LimitMet, LimitOf, dimension_number, dimension_of};
-pub use maintenance::{KeptDecisions, keep_decisions};
-pub use page::{Entry, SLOT_US, Slot, slot_of};
-pub use record::{Amounts, Called, Decision, End, Facts, Head, LAST, Refusal, Refused, Size, Terms, Wait, Waited, Who};
-pub use repairs::{Repair, claim_repair, forget_repair, repairs};
+pub use limit::{ReachedLimit, ReachedLimitOwner, dimension_from_number, dimension_number};
+pub use maintenance::{DecisionRetention, start_decision_cleanup};
+pub use page::{Entry, SLOT_US, Slot, slot_for_request};
+pub use record::{
+    Amounts, AttemptEnd, CallDetails, CallerIds, Decision, DecisionDetails, DecisionParams, FINAL_ATTEMPT, Head,
+    RecordedError, RejectionDetails, RequestSize, Wait, WaitCause,
+};
+pub use repairs::{Repair, claim_repair, delete_repair, repairs};
 pub use table::{SlotSize, slot_sizes, slots};
 
-pub(super) use maintenance::LooseSlots;
+pub(super) use maintenance::UnmergedSlots;
 pub(super) use packer::Packer;
-pub(super) use page::FORM;
+pub(super) use page::BINCODE_CONFIG;
 pub(super) use table::add_decisions;
 
 #[cfg(test)]

@@ -5,34 +5,34 @@ use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 
 /// The time for which the result of a check is cached.
-const HOLDS_US: u64 = 1_000_000;
+const CACHE_TTL_US: u64 = 1_000_000;
 
 /// The size of the test write.
-const BYTES: usize = 64 << 10;
+const PROBE_BYTES: usize = 64 << 10;
 
 /// A cached check for free space in the journal's directory.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct DiskSpaceCheck {
     file: PathBuf,
     last: Mutex<Option<(u64, bool)>>,
 }
 
-impl Room {
+impl DiskSpaceCheck {
     pub(super) fn new(dir: &Path) -> Self {
         Self { file: dir.join("room"), last: Mutex::new(None) }
     }
 
     /// Returns whether a recent test write succeeded.
-    pub(super) fn is_there(&self) -> bool {
+    pub(super) fn has_space(&self) -> bool {
         let mut last = self.last.lock();
         let now = boot_us();
         if let Some((at, is_there)) = *last
-            && now < at + HOLDS_US
+            && now < at + CACHE_TTL_US
         {
             return is_there;
         }
         let written = jobs::blocking::in_place(|| {
-            let written = std::fs::write(&self.file, vec![0; BYTES]);
+            let written = std::fs::write(&self.file, vec![0; PROBE_BYTES]);
             let _ = std::fs::remove_file(&self.file);
             written
         });

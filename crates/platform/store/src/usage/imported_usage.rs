@@ -2,19 +2,19 @@
 //!
 //! Imported days are stored as totals without usage records, with the other gateway's name as their provider.
 
-use super::month::date_of;
+use super::month::date_from_day;
 use super::period::QUARTER_US;
 use crate::db::sql::sql;
-use crate::db::{Change, Database};
+use crate::db::{Database, DbTransaction};
 use gateway_config::calendar::Calendar;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 
-const QUARTERS_OF_DAY: u64 = 96;
+const QUARTERS_PER_DAY: u64 = 96;
 
 /// A key's usage of one model on one day.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DayElsewhere {
+pub struct ImportedDay {
     /// The day, counted from 1970-01-01.
     pub day: u64,
     /// The ID of the key.
@@ -37,16 +37,16 @@ pub struct DayElsewhere {
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn set_days_elsewhere(
+pub async fn set_imported_days(
     database: &Database,
     from: &str,
-    days: &[DayElsewhere],
+    days: &[ImportedDay],
     calendar: &Calendar,
 ) -> Result<(), sqlx::Error> {
     // Each day is stored at its noon in the quotas' time zone, so that reports show it under its own date.
     let noon = |day: u64| {
-        let wall_us = date_of(day).and_then(|date| calendar.wall_us(date.at(12, 0, 0, 0)));
-        wall_us.map_or(day * QUARTERS_OF_DAY, |wall_us| wall_us / QUARTER_US)
+        let wall_us = date_from_day(day).and_then(|date| calendar.wall_us(date.at(12, 0, 0, 0)));
+        wall_us.map_or(day * QUARTERS_PER_DAY, |wall_us| wall_us / QUARTER_US)
     };
     // Session totals have no provider column, so one synthetic session represents all usage from this gateway.
     let digest = Sha256::new().chain_update(b"used elsewhere ").chain_update(from).finalize();
@@ -54,7 +54,7 @@ pub async fn set_days_elsewhere(
     let mut change = database.begin().await?;
     for table in ["usage_quarters", "usage_days"] {
         let text = format!("DELETE FROM {table} WHERE group_id IN (SELECT id FROM usage_groups WHERE provider = $1)");
-        change.run(crate::db::sql::sql_of(text).bind(from)).await?;
+        change.run(crate::db::sql::dynamic_sql(text).bind(from)).await?;
     }
     change.run(sql("DELETE FROM usage_groups WHERE provider = $1").bind(from)).await?;
     change.run(sql("DELETE FROM usage_sessions WHERE session_id = $1").bind(session)).await?;
@@ -79,10 +79,10 @@ pub async fn set_days_elsewhere(
                 .bind(one.team.as_ref().map_or(&[][..], |id| &id[..]))
                 .bind(one.model.as_str())
                 .bind(from)
-                .bind(last / QUARTERS_OF_DAY)
+                .bind(last / QUARTERS_PER_DAY)
                 .bind(last);
-                let row = change.first(insert).await?.ok_or(sqlx::Error::RowNotFound)?;
-                *groups.entry(place).or_insert(row.whole("id")?)
+                let row = change.fetch_optional(insert).await?.ok_or(sqlx::Error::RowNotFound)?;
+                *groups.entry(place).or_insert(row.unsigned("id")?)
             }
         };
         add_to_totals(&mut change, one, noon(one.day), group, session).await?;
@@ -92,8 +92,8 @@ pub async fn set_days_elsewhere(
 
 /// Adds one day of imported usage to the totals per quarter hour, day and session.
 async fn add_to_totals(
-    change: &mut Change,
-    usage: &DayElsewhere,
+    change: &mut DbTransaction,
+    usage: &ImportedDay,
     quarter: u64,
     group: u64,
     session: &[u8],
@@ -124,9 +124,9 @@ async fn add_to_totals(
             values.join(", "),
             add.replace("{t}", table)
         );
-        let query = crate::db::sql::sql_of(text);
+        let query = crate::db::sql::dynamic_sql(text);
         let query = match table {
-            "usage_days" => query.bind(quarter / QUARTERS_OF_DAY).bind(group),
+            "usage_days" => query.bind(quarter / QUARTERS_PER_DAY).bind(group),
             "usage_quarters" => query.bind(quarter).bind(0u64).bind(group),
             _ => query.bind(quarter).bind(0u64).bind(session),
         };

@@ -1,15 +1,15 @@
 //! The public interface of the usage journal.
 
-use super::codec::{Record, Write};
+use super::codec::{Record, RecordRef};
 use super::decisions::Decision;
-use super::disk_space::Room;
+use super::disk_space::DiskSpaceCheck;
 use super::position;
-use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
+use super::record::{CallId, IncompleteReason, Intent, RequestId, SettledAttempt, Status};
 use super::scan::{self, UnfinishedCall};
 use super::segment::{self, JournalError, Position, Reader};
 use super::ship_position::JournalId;
 use super::writer::Writer;
-use ledger::model::{Counted, Epoch, Incarnation, NodeId, Priority};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, NodeId, Priority};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
@@ -55,7 +55,7 @@ impl Default for JournalOptions {
 
 /// The circumstances of the node's previous run, which determine whether the journal is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LastLife {
+pub enum PreviousRun {
     /// Nothing is known, because the journal is new or its disk was lost.
     Unknown,
     /// The previous run was before a reboot, so its last records may be missing.
@@ -68,7 +68,7 @@ pub enum LastLife {
 #[derive(Clone, Debug)]
 pub struct RecoveredCalls {
     /// The circumstances of the previous run.
-    pub last_life: LastLife,
+    pub last_life: PreviousRun,
     /// Whether the journal has every attempt of the runs that are not settled yet, because the machine has not rebooted
     /// since the first of those runs.
     pub is_whole: bool,
@@ -86,12 +86,12 @@ pub struct Journal {
 struct Inner {
     writer: Arc<Writer>,
     syncing: Option<JoinHandle<()>>,
-    last_life: LastLife,
+    last_life: PreviousRun,
     is_whole: bool,
     left: Mutex<HashMap<CallId, (UnfinishedCall, u64)>>,
     id: JournalId,
-    room: Room,
-    implausible: broadcast::Sender<(Intent, Settled)>,
+    room: DiskSpaceCheck,
+    implausible: broadcast::Sender<(Intent, SettledAttempt)>,
     written_off: AtomicU64,
     /// The lock file, which stays locked while this process has the journal open.
     _in_use: File,
@@ -114,11 +114,11 @@ impl Journal {
         if scan.segments.is_empty() {
             position::reset(dir).map_err(failed)?;
         }
-        let id = JournalId::of(dir, options.node, scan.segments.is_empty()).map_err(failed)?;
+        let id = JournalId::load_or_create(dir, options.node, scan.segments.is_empty()).map_err(failed)?;
         let last_life = match scan.last_boot_id {
-            None => LastLife::Unknown,
-            Some(boot_id) if !boot_id.is_empty() && boot_id == options.boot_id => LastLife::SameBoot,
-            Some(_) => LastLife::OtherBoot,
+            None => PreviousRun::Unknown,
+            Some(boot_id) if !boot_id.is_empty() && boot_id == options.boot_id => PreviousRun::SameBoot,
+            Some(_) => PreviousRun::OtherBoot,
         };
         let mut old: BTreeMap<u64, u64> = scan.segments.iter().map(|&segment| (segment, 0)).collect();
         for (_, segment) in scan.open.values() {
@@ -131,10 +131,10 @@ impl Journal {
             .name("usage-sync".to_owned())
             .spawn(move || of_thread.sync_in_groups(every))
             .map_err(failed)?;
-        let is_whole = last_life == LastLife::SameBoot && !scan.is_unsettled;
+        let is_whole = last_life == PreviousRun::SameBoot && !scan.is_unsettled;
         let left = Mutex::new(scan.open);
         let syncing = Some(syncing);
-        let room = Room::new(dir);
+        let room = DiskSpaceCheck::new(dir);
         let (implausible, _) = broadcast::channel(IMPLAUSIBLE_MAX);
         let written_off = AtomicU64::new(0);
         let inner =
@@ -146,22 +146,22 @@ impl Journal {
     ///
     /// # Errors
     /// Returns an error if the write fails. The upstream must then not be called.
-    pub fn intent(&self, intent: Intent) -> io::Result<Open> {
-        let segment = self.inner.writer.begin_call(Write::Intent(&intent))?;
-        Ok(Open { journal: self.clone(), intent, decision: None, segment, ended: false })
+    pub fn record_intent(&self, intent: Intent) -> io::Result<OpenAttempt> {
+        let segment = self.inner.writer.start_call(RecordRef::Intent(&intent))?;
+        Ok(OpenAttempt { journal: self.clone(), intent, decision: None, segment, ended: false })
     }
 
     /// Records the decision for a request that was not sent upstream. Blocks for one `write(2)`.
     ///
     /// # Errors
     /// Returns an error if the write fails.
-    pub fn decided(&self, mut decision: Decision) -> io::Result<()> {
-        decision.cut_texts();
-        self.inner.writer.note(Write::Decision(&decision))
+    pub fn record_decision(&self, mut decision: Decision) -> io::Result<()> {
+        decision.truncate_texts();
+        self.inner.writer.write_record(RecordRef::Decision(&decision))
     }
 
     /// Subscribes to future attempts for which the provider reports implausibly high usage.
-    pub fn implausible(&self) -> broadcast::Receiver<(Intent, Settled)> {
+    pub fn subscribe_implausible(&self) -> broadcast::Receiver<(Intent, SettledAttempt)> {
         self.inner.implausible.subscribe()
     }
 
@@ -180,10 +180,10 @@ impl Journal {
     ///
     /// # Errors
     /// See [`JournalError`].
-    pub fn calls_of(
+    pub fn for_each_call(
         &self,
         incarnation: Incarnation,
-        mut take: impl FnMut(&Intent, Option<&Settled>),
+        mut take: impl FnMut(&Intent, Option<&SettledAttempt>),
     ) -> Result<(), JournalError> {
         let end = self.inner.writer.end();
         for segment in segment::list(self.inner.writer.dir())? {
@@ -207,8 +207,8 @@ impl Journal {
     /// Returns an error if the write fails. The next start then finds the attempt open again.
     pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
         let Some((_, segment)) = self.inner.left.lock().get(&intent.call).cloned() else { return Ok(()) };
-        let lost = unfinished(Status::Lost, intent, 0);
-        self.inner.writer.end_call(Write::Settled(intent, &lost), None, segment)?;
+        let lost = unfinished_outcome(Status::Lost, intent, 0);
+        self.inner.writer.end_call(RecordRef::Settled(intent, &lost), None, segment)?;
         self.inner.left.lock().remove(&intent.call);
         Ok(())
     }
@@ -238,22 +238,22 @@ impl Journal {
             priority: Priority(0),
             tokens_reserved: tokens,
             cost_reserved_nano_usd: 0,
-            counted: Counted::default(),
+            counted: CountedQuotas::default(),
             started_wall_us: base::clock::wall_us(),
         };
         self.inner.written_off.fetch_add(tokens, Ordering::Relaxed);
-        self.inner.writer.note(Write::Settled(&intent, &unfinished(Status::Lost, &intent, 0)))
+        self.inner.writer.write_record(RecordRef::Settled(&intent, &unfinished_outcome(Status::Lost, &intent, 0)))
     }
 
     /// Returns the tokens that were charged at this startup but cannot be attributed to any attempt.
-    pub fn written_off(&self) -> u64 {
+    pub fn written_off_tokens(&self) -> u64 {
         self.inner.written_off.load(Ordering::Relaxed)
     }
 
     /// Returns whether the journal is currently unwritable, in which case no attempt may be sent. The cause has been
     /// logged.
     pub fn has_failed(&self) -> bool {
-        self.inner.writer.has_failed() || !self.inner.room.is_there()
+        self.inner.writer.has_failed() || !self.inner.room.has_space()
     }
 
     /// Returns the free space and the total size of the journal's disk, in bytes.
@@ -263,7 +263,7 @@ impl Journal {
     }
 
     /// Returns the number of bytes that have not been shipped to the database yet.
-    pub fn waiting_bytes(&self) -> u64 {
+    pub fn unshipped_bytes(&self) -> u64 {
         let dir = self.inner.writer.dir();
         let end = self.inner.writer.end();
         let at = position::load(self.inner.writer.dir());
@@ -308,7 +308,7 @@ impl Drop for Inner {
 /// An attempt that has been recorded but not settled. Dropping it settles the attempt as `cut`, charged in full.
 #[derive(Debug)]
 #[must_use]
-pub struct Open {
+pub struct OpenAttempt {
     journal: Journal,
     intent: Intent,
     decision: Option<Box<Decision>>,
@@ -316,15 +316,15 @@ pub struct Open {
     ended: bool,
 }
 
-impl Open {
+impl OpenAttempt {
     /// Returns the recorded intent.
     pub fn intent(&self) -> &Intent {
         &self.intent
     }
 
     /// Attaches the decision for this attempt, which is written in the same `write(2)` as the outcome.
-    pub fn decided(&mut self, mut decision: Box<Decision>) {
-        decision.cut_texts();
+    pub fn set_decision(&mut self, mut decision: Box<Decision>) {
+        decision.truncate_texts();
         self.decision = Some(decision);
     }
 
@@ -333,8 +333,8 @@ impl Open {
     ///
     /// # Errors
     /// Returns an error if the write fails. A restart then charges the attempt in full.
-    pub fn settle(mut self, settled: &Settled) -> io::Result<()> {
-        if settled.incomplete == Some(Incomplete::Implausible) {
+    pub fn settle(mut self, settled: &SettledAttempt) -> io::Result<()> {
+        if settled.incomplete == Some(IncompleteReason::Implausible) {
             // Sending fails if there are no subscribers, which is fine.
             let _ = self.journal.inner.implausible.send((self.intent.clone(), settled.clone()));
         }
@@ -347,7 +347,7 @@ impl Open {
     /// Returns an error if the write fails. A restart then charges the attempt in full.
     pub fn void(mut self) -> io::Result<()> {
         self.ended = true;
-        self.journal.inner.writer.end_call(Write::Void(self.intent.call), self.decision.as_deref(), self.segment)
+        self.journal.inner.writer.end_call(RecordRef::Void(self.intent.call), self.decision.as_deref(), self.segment)
     }
 
     /// Leaves the attempt open, as a killed process would. Tests use this to check recovery.
@@ -355,23 +355,23 @@ impl Open {
         self.ended = true;
     }
 
-    fn end(&mut self, settled: &Settled) -> io::Result<()> {
+    fn end(&mut self, settled: &SettledAttempt) -> io::Result<()> {
         self.ended = true;
         self.journal.inner.writer.end_call(
-            Write::Settled(&self.intent, settled),
+            RecordRef::Settled(&self.intent, settled),
             self.decision.as_deref(),
             self.segment,
         )
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenAttempt {
     fn drop(&mut self) {
         if self.ended {
             return;
         }
         let latency_us = base::clock::wall_us().saturating_sub(self.intent.started_wall_us);
-        let cut = unfinished(Status::Cut, &self.intent, latency_us);
+        let cut = unfinished_outcome(Status::Cut, &self.intent, latency_us);
         if let Err(error) = self.end(&cut) {
             tracing::error!(request_id = %self.intent.call, %error, "failed to record the outcome of an upstream request");
         }
@@ -379,14 +379,14 @@ impl Drop for Open {
 }
 
 /// Returns the outcome for an attempt with unknown usage, charged at its reservation.
-fn unfinished(status: Status, intent: &Intent, latency_us: u64) -> Settled {
-    Settled {
+fn unfinished_outcome(status: Status, intent: &Intent, latency_us: u64) -> SettledAttempt {
+    SettledAttempt {
         status,
         prompt_tokens: 0,
         completion_tokens: 0,
         charged_tokens: intent.tokens_reserved,
         cost_nano_usd: intent.cost_reserved_nano_usd,
-        incomplete: Some(Incomplete::Estimated),
+        incomplete: Some(IncompleteReason::Estimated),
         http_status: 0,
         streamed: false,
         latency_us,

@@ -1,7 +1,7 @@
 //! Usage accounting: a node-local journal of upstream attempts, shipped to the database as exactly one record per
 //! attempt.
 //!
-//! On the request path, [`Journal::intent`] runs before the upstream request, and [`Open::settle`] runs before the last
+//! On the request path, [`Journal::intent`] runs before the upstream request, and [`OpenAttempt::settle`] runs before the last
 //! byte of the response.
 //!
 //! At startup, the node calls [`Journal::open`] and [`Journal::recover`], charges the open attempts in the ledger, and
@@ -38,33 +38,33 @@ mod tags;
 mod verify;
 mod writer;
 
-pub use billing_details::Billed;
-pub use imported_usage::{DayElsewhere, set_days_elsewhere};
-pub use journal::{Journal, JournalOptions, LastLife, Open, RecoveredCalls};
-pub use month::{Month, date_of, day_of};
-pub use month_close::{CLOSED_AFTER_US, Closed, close_month, closed, lock_books};
+pub use billing_details::BillingDetails;
+pub use imported_usage::{ImportedDay, set_imported_days};
+pub use journal::{Journal, JournalOptions, OpenAttempt, PreviousRun, RecoveredCalls};
+pub use month::{Month, date_from_day, day_from_date};
+pub use month_close::{CLOSED_AFTER_US, ClosedMonth, close_month, last_closed_month, lock_totals};
 pub use period::{Bound, Period};
 pub use provider_days::{ProviderDay, provider_day};
 pub use quantities::Quantities;
-pub use record::{CallId, Incomplete, Intent, RequestId, RequestIds, Settled, Status};
+pub use record::{CallId, IncompleteReason, Intent, RequestId, RequestIds, SettledAttempt, Status};
 pub use rejections::{Rejections, UnsentReason, UnsentRequest};
-pub use report::{Only, REPORT_ROWS_MAX, ReportRow, usage_charges, usage_report};
-pub use retention::{KeptDays, keep_for};
-pub use rows::{LatestQuery, PAGE_MAX, UsagePlace, UsageQuery, UsageRow, latest_usage, usage_page};
+pub use report::{REPORT_ROWS_MAX, ReportFilter, ReportRow, usage_charges, usage_report};
+pub use retention::{RetentionDays, start_retention};
+pub use rows::{LatestQuery, PAGE_MAX, UsageCursor, UsageQuery, UsageRow, latest_usage, usage_page};
 pub use scan::UnfinishedCall;
 pub use segment::JournalError;
 pub use ship_position::{Gap, gaps};
 pub use shipper::{ShipError, Shipper};
 pub(crate) use summary::COST_MAX;
-pub use summary::{By, SummaryError, UsageSum, last_used, usage_sums};
+pub use summary::{GroupBy, SummaryError, UsageSum, last_used, usage_sums};
 pub use verify::{ComparisonResult, Difference, compare};
 
-pub use rows::{calls_of, usage_place};
+pub use rows::{request_attempts, usage_cursor};
 
 /// The ID prefix of a usage record that corrects a closed month instead of describing an attempt.
-pub const CORRECTION: &str = "cor_";
-/// The text that follows the model name in a correction record; see [`CORRECTION`].
-pub const CORRECTION_OF: &str = " (correction of ";
+pub const CORRECTION_PREFIX: &str = "cor_";
+/// The text that follows the model name in a correction record; see [`CORRECTION_PREFIX`].
+pub const CORRECTION_LABEL: &str = " (correction of ";
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -16,30 +16,30 @@ pub struct Month {
 
 impl Month {
     /// Returns the month that contains a wall-clock time.
-    pub fn at(wall_us: u64, calendar: &Calendar) -> Option<Self> {
-        Self::of_day(calendar.windows(wall_us).day, calendar)
+    pub fn from_wall_us(wall_us: u64, calendar: &Calendar) -> Option<Self> {
+        Self::from_day(calendar.windows(wall_us).day, calendar)
     }
 
     /// Returns the month that contains a day, given the day's window number.
-    pub fn of_day(day: u64, calendar: &Calendar) -> Option<Self> {
-        Self::from(date_of(day)?.first_of_month(), calendar)
+    pub fn from_day(day: u64, calendar: &Calendar) -> Option<Self> {
+        Self::from_first_day(date_from_day(day)?.first_of_month(), calendar)
     }
 
     /// Parses a month in the format `2026-12`.
     pub fn parse(text: &str, calendar: &Calendar) -> Option<Self> {
-        Self::from(Date::strptime("%Y-%m-%d", format!("{}-01", text.trim())).ok()?, calendar)
+        Self::from_first_day(Date::strptime("%Y-%m-%d", format!("{}-01", text.trim())).ok()?, calendar)
     }
 
     /// Returns the month that is `months` later, or earlier if `months` is negative.
-    pub fn plus(self, months: i32, calendar: &Calendar) -> Option<Self> {
-        Self::from(self.first.checked_add(months.months()).ok()?, calendar)
+    pub fn add_months(self, months: i32, calendar: &Calendar) -> Option<Self> {
+        Self::from_first_day(self.first.checked_add(months.months()).ok()?, calendar)
     }
 
-    fn from(first: Date, calendar: &Calendar) -> Option<Self> {
+    fn from_first_day(first: Date, calendar: &Calendar) -> Option<Self> {
         let begins = |day: Date| {
             // East of Greenwich, 1970 starts before the Unix epoch.
             let wall_us = calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0);
-            Some(Bound { wall_us, day: Some(day_of(day)?) })
+            Some(Bound { wall_us, day: Some(day_from_date(day)?) })
         };
         Some(Self { first, period: Period { from: begins(first)?, to: begins(first.checked_add(1.month()).ok()?)? } })
     }
@@ -52,11 +52,11 @@ impl fmt::Display for Month {
 }
 
 /// Converts a number of days since 1970-01-01 to a date.
-pub fn date_of(day: u64) -> Option<Date> {
+pub fn date_from_day(day: u64) -> Option<Date> {
     date(1970, 1, 1).checked_add(jiff::Span::new().try_days(i64::try_from(day).ok()?).ok()?).ok()
 }
 
 /// Converts a date to the number of days since 1970-01-01.
-pub fn day_of(day: Date) -> Option<u64> {
+pub fn day_from_date(day: Date) -> Option<u64> {
     u64::try_from(day.since(date(1970, 1, 1)).ok()?.get_days()).ok()
 }

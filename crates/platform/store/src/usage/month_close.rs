@@ -1,27 +1,27 @@
 //! Closing of accounting months. The figures of a closed month have gone to finance and never change.
 
 use super::month::Month;
-use super::record::{Intent, Settled};
+use super::record::{Intent, SettledAttempt};
 use crate::db::sql::{Query, Row, sql};
-use crate::db::{Change, Database};
-use ledger::model::Counted;
+use crate::db::{Database, DbTransaction};
+use ledger::model::CountedQuotas;
 
 /// The delay after which an ended month can be closed. Its last requests have completed by then.
 pub const CLOSED_AFTER_US: u64 = 3_600_000_000;
 
 /// The latest closed month. All earlier months are also closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Closed {
+pub struct ClosedMonth {
     /// The month, e.g. `2026-11`, or `None` if no month is closed.
     pub month: Option<String>,
     ends_at: u64,
     end_day: u64,
 }
 
-impl Closed {
+impl ClosedMonth {
     /// Returns whether an attempt belongs to a closed month. `day` is the quota day in which the attempt was counted,
     /// or 0 if it was not counted.
-    pub fn has(&self, started_at: u64, day: u64) -> bool {
+    pub fn contains(&self, started_at: u64, day: u64) -> bool {
         // As in reports, the counted day only matters around midnight.
         if day > 0 && started_at.abs_diff(self.ends_at) < super::period::QUARTER_US {
             day < self.end_day
@@ -39,9 +39,13 @@ impl Closed {
         sql("SELECT month, ends_at, end_day FROM closed_months ORDER BY month DESC LIMIT 1")
     }
 
-    fn of(row: Option<Row>) -> Result<Self, sqlx::Error> {
+    fn from_row(row: Option<Row>) -> Result<Self, sqlx::Error> {
         let Some(row) = row else { return Ok(Self::default()) };
-        Ok(Self { month: Some(row.text("month")?), ends_at: row.whole("ends_at")?, end_day: row.whole("end_day")? })
+        Ok(Self {
+            month: Some(row.text("month")?),
+            ends_at: row.unsigned("ends_at")?,
+            end_day: row.unsigned("end_day")?,
+        })
     }
 }
 
@@ -49,8 +53,8 @@ impl Closed {
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn closed(database: &Database) -> Result<Closed, sqlx::Error> {
-    Closed::of(database.first(Closed::query()).await?)
+pub async fn last_closed_month(database: &Database) -> Result<ClosedMonth, sqlx::Error> {
+    ClosedMonth::from_row(database.fetch_optional(ClosedMonth::query()).await?)
 }
 
 /// Blocks other transactions from changing totals or closing months until this transaction ends. Returns the latest
@@ -58,13 +62,13 @@ pub async fn closed(database: &Database) -> Result<Closed, sqlx::Error> {
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn lock_books(change: &mut Change) -> Result<Closed, sqlx::Error> {
-    if let Change::Postgres(_) = change {
+pub async fn lock_totals(change: &mut DbTransaction) -> Result<ClosedMonth, sqlx::Error> {
+    if let DbTransaction::Postgres(_) = change {
         // This is the lock that the aggregation trigger takes. In SQLite, every writer already holds the only write
         // lock.
         change.run(sql("SELECT pg_advisory_xact_lock(8102640151), set_config('idle_in_transaction_session_timeout', '10000', true)")).await?;
     }
-    Closed::of(change.first(Closed::query()).await?)
+    ClosedMonth::from_row(change.fetch_optional(ClosedMonth::query()).await?)
 }
 
 /// Permanently closes a month and all earlier months.
@@ -73,7 +77,7 @@ pub async fn lock_books(change: &mut Change) -> Result<Closed, sqlx::Error> {
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::Error> {
     let mut change = database.begin().await?;
-    lock_books(&mut change).await?;
+    lock_totals(&mut change).await?;
     let insert =
         sql("INSERT INTO closed_months (month, ends_at, end_day) VALUES ($1, $2, $3) ON CONFLICT (month) DO NOTHING");
     change.run(insert.bind(month.to_string().as_str()).bind(month.period.to.wall_us).bind(month.period.to.day)).await?;
@@ -82,14 +86,18 @@ pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::
 
 /// Moves late records of a closed month, such as from a node that was unavailable, to the start of the first open
 /// month.
-pub(super) async fn keep_out(change: &mut Change, rows: &mut [(Intent, Settled)]) -> Result<(), sqlx::Error> {
+pub(super) async fn move_late_records(
+    change: &mut DbTransaction,
+    rows: &mut [(Intent, SettledAttempt)],
+) -> Result<(), sqlx::Error> {
     let late = base::clock::wall_us().saturating_sub(CLOSED_AFTER_US / 2);
     if rows.iter().all(|(call, _)| call.started_wall_us > late) {
         return Ok(());
     }
-    let closed = lock_books(change).await?;
-    for (call, _) in rows.iter_mut().filter(|(call, _)| closed.has(call.started_wall_us, call.counted.windows.day)) {
-        (call.started_wall_us, call.counted) = (closed.ends_at, Counted::default());
+    let closed = lock_totals(change).await?;
+    for (call, _) in rows.iter_mut().filter(|(call, _)| closed.contains(call.started_wall_us, call.counted.windows.day))
+    {
+        (call.started_wall_us, call.counted) = (closed.ends_at, CountedQuotas::default());
     }
     Ok(())
 }

@@ -47,7 +47,7 @@ impl Bound {
     }
 
     /// Returns whether the bound falls inside a quarter hour. An unbounded end does not.
-    fn cuts(self) -> bool {
+    fn is_unaligned(self) -> bool {
         !self.wall_us.is_multiple_of(QUARTER_US) && self.wall_us != u64::MAX
     }
 }
@@ -63,7 +63,7 @@ impl Default for Period {
 ///
 /// [`Period::bind`] or [`Period::bind_quarters`] must bind `$1` to `$6`. To use an index, the statement must also
 /// restrict the time to at least `$1 - $2` and less than `$4 + $5`.
-pub(super) fn inside(at: &str) -> String {
+pub(super) fn period_condition(at: &str) -> String {
     format!(
         "({at} >= $1 + $2 OR CASE WHEN day > 0 THEN day >= $3 ELSE {at} >= $1 END) \
          AND ({at} < $4 - $5 OR CASE WHEN day > 0 THEN day < $6 ELSE {at} < $4 END)"
@@ -97,16 +97,17 @@ impl Period {
     }
 
     /// Returns the numbers of the quarter hours that the period covers only in part, at most one at each end.
-    pub(super) fn cut_quarters(self) -> Vec<u64> {
-        let mut cut: Vec<_> = [self.from, self.to].iter().filter(|bound| bound.cuts()).map(|b| b.quarter()).collect();
+    pub(super) fn partial_quarters(self) -> Vec<u64> {
+        let mut cut: Vec<_> =
+            [self.from, self.to].iter().filter(|bound| bound.is_unaligned()).map(|b| b.quarter()).collect();
         cut.dedup();
         cut
     }
 
     /// Returns the partly covered quarter hours, each as a period. Unsent requests have no finer time, so a report
     /// includes all unsent requests of these quarter hours.
-    pub(super) fn cut_periods(self) -> Vec<Self> {
-        let quarters = self.cut_quarters().into_iter().filter(|_| self.from.wall_us < self.to.wall_us);
+    pub(super) fn partial_periods(self) -> Vec<Self> {
+        let quarters = self.partial_quarters().into_iter().filter(|_| self.from.wall_us < self.to.wall_us);
         quarters.map(|at| Self { from: Bound::at(at * QUARTER_US), to: Bound::at((at + 1) * QUARTER_US) }).collect()
     }
 
@@ -115,25 +116,25 @@ impl Period {
         let after = Bound::at((self.from.quarter() + 1) * QUARTER_US);
         let before = Bound::at(self.to.quarter() * QUARTER_US);
         Self {
-            from: if self.from.cuts() { after } else { self.from },
-            to: if self.to.cuts() { before } else { self.to },
+            from: if self.from.is_unaligned() { after } else { self.from },
+            to: if self.to.is_unaligned() { before } else { self.to },
         }
     }
 
     /// Returns the range of quarter hours that are entirely in the period, regardless of the quota day in which an
     /// attempt was counted. The end is exclusive.
-    pub(super) fn sure_quarters(self) -> [u64; 2] {
+    pub(super) fn interior_quarters(self) -> [u64; 2] {
         let first = (self.from.quarter() + self.from.slack_us() / QUARTER_US).min(self.end_us() / QUARTER_US);
         [first, self.to.quarter().saturating_sub(self.to.slack_us() / QUARTER_US).max(first)]
     }
 
     /// Returns whether each bound is either a day boundary or unbounded.
-    pub(super) fn is_of_days(self) -> bool {
+    pub(super) fn is_day_aligned(self) -> bool {
         [self.from, self.to].iter().all(|bound| bound.day.is_some() || matches!(bound.wall_us, 0 | u64::MAX))
     }
 
     /// Returns the intersection with another period, or `None` if it is empty.
-    pub(super) fn within(self, other: Self) -> Option<Self> {
+    pub(super) fn intersect(self, other: Self) -> Option<Self> {
         let from = if self.from.wall_us > other.from.wall_us { self.from } else { other.from };
         let to = if self.to.wall_us < other.to.wall_us { self.to } else { other.to };
         (from.wall_us < to.wall_us).then_some(Self { from, to })

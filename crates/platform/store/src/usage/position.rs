@@ -10,12 +10,12 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-const NAME: &str = "shipped";
-const NEW_NAME: &str = "shipped.new";
+const FILE_NAME: &str = "shipped";
+const TEMP_FILE_NAME: &str = "shipped.new";
 
 /// Loads the position from a directory. Returns the start of the journal if the file is missing or unreadable.
 pub(super) fn load(dir: &Path) -> Position {
-    match fs::read_to_string(dir.join(NAME)) {
+    match fs::read_to_string(dir.join(FILE_NAME)) {
         Ok(text) => parse(&text).unwrap_or_else(|| {
             tracing::warn!(
                 "failed to read the usage journal position; resending the journal to the database from the start"
@@ -34,12 +34,12 @@ pub(super) fn load(dir: &Path) -> Position {
 pub(super) fn save(dir: &Path, at: Position) -> io::Result<()> {
     let place = format!("{} {}", at.segment, at.offset);
     let line = format!("{place} {:08x}\n", crc32fast::hash(place.as_bytes()));
-    AtomicFile::new(&dir.join(NAME), Durability::Unsynced).temporary_path(dir.join(NEW_NAME)).write(line)
+    AtomicFile::new(&dir.join(FILE_NAME), Durability::Unsynced).temporary_path(dir.join(TEMP_FILE_NAME)).write(line)
 }
 
 /// Deletes the saved position when a new journal is created.
 pub(super) fn reset(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(dir.join(NAME)) {
+    match fs::remove_file(dir.join(FILE_NAME)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
@@ -66,7 +66,7 @@ mod tests {
         save(dir.path(), at).unwrap();
         save(dir.path(), at).unwrap();
         assert_eq!(load(dir.path()), at);
-        let file = dir.path().join(NAME);
+        let file = dir.path().join(FILE_NAME);
         let text = fs::read_to_string(&file).unwrap();
         for damaged in [text.replace('3', "4"), String::new(), "x".to_owned(), text[..5].to_owned()] {
             fs::write(&file, &damaged).unwrap();

@@ -1,8 +1,8 @@
 //! Daily usage by model and target, grouped for comparison with a provider's invoice.
 
-use super::summary::{COST_MAX, IS_CALL, TOKENS_MAX, capped};
+use super::summary::{COST_MAX, IS_CALL, TOKENS_MAX, capped_sum_sql};
 use crate::db::Database;
-use crate::db::sql::{Row, sql_of};
+use crate::db::sql::{Row, dynamic_sql};
 
 /// The totals of one day's attempts that share a model, target, tier and billing status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,8 +39,8 @@ pub async fn provider_day(database: &Database, [from, to]: [u64; 2]) -> Result<V
          WHEN status <> 'ok' OR incomplete <> 'unpriced' THEN 'broken' ELSE '' END AS flaw, \
          count(*) AS calls, {}, {}, CAST(coalesce(sum(carried_nano_usd), 0) AS BIGINT) AS carried \
          FROM usage_entries WHERE started_at >= $1 AND started_at < $2 AND {IS_CALL} GROUP BY 1, 2, 3, 4",
-        capped("charged_tokens", TOKENS_MAX),
-        capped("cost_nano_usd", COST_MAX),
+        capped_sum_sql("charged_tokens", TOKENS_MAX),
+        capped_sum_sql("cost_nano_usd", COST_MAX),
     );
     let read = |row: &Row| {
         let flaw = row.text("flaw")?;
@@ -50,10 +50,10 @@ pub async fn provider_day(database: &Database, [from, to]: [u64; 2]) -> Result<V
             class: row.text("class")?,
             is_unpriced: flaw == "unpriced",
             is_broken: flaw == "broken",
-            calls: row.whole("calls")?,
-            tokens: row.whole("charged_tokens")?,
+            calls: row.unsigned("calls")?,
+            tokens: row.unsigned("charged_tokens")?,
             cost_nano_usd: row.signed("cost_nano_usd")? + row.signed("carried")?,
         })
     };
-    database.all(sql_of(text).bind(from).bind(to)).await?.iter().map(read).collect()
+    database.fetch_all(dynamic_sql(text).bind(from).bind(to)).await?.iter().map(read).collect()
 }

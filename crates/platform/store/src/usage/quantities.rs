@@ -28,9 +28,9 @@ impl Quantities {
     pub(super) fn read(row: &Row) -> Result<Self, sqlx::Error> {
         let mut amounts = [0; 5];
         for (amount, column) in amounts.iter_mut().zip(COLUMNS) {
-            *amount = row.whole(column)?;
+            *amount = row.unsigned(column)?;
         }
-        Ok(Self { amounts, measured: row.whole("measured")? })
+        Ok(Self { amounts, measured: row.unsigned("measured")? })
     }
 
     pub(super) fn add(&mut self, other: &Self) {

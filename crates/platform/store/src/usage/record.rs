@@ -1,6 +1,6 @@
 //! The journal's data types: attempts, their reservations and their outcomes. This module performs no I/O.
 
-use ledger::model::{Counted, Epoch, Incarnation, Priority};
+use ledger::model::{CountedQuotas, Epoch, Incarnation, Priority};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -112,7 +112,7 @@ pub struct Intent {
     /// The cost of the reserved tokens, at the price in effect when the request arrived.
     pub cost_reserved_nano_usd: u64,
     /// The quotas that the attempt counts against.
-    pub counted: Counted,
+    pub counted: CountedQuotas,
     /// The wall-clock time at which the attempt started, in microseconds since the Unix epoch.
     pub started_wall_us: u64,
 }
@@ -141,7 +141,7 @@ impl Status {
 
 /// The reason why the recorded cost of an attempt may differ from the provider's bill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Incomplete {
+pub enum IncompleteReason {
     /// The model, or another item that the attempt used, has no price.
     Unpriced,
     /// The provider reported no usage or only partial usage. The gateway counted the usage itself or charged the
@@ -151,7 +151,7 @@ pub enum Incomplete {
     Implausible,
 }
 
-impl Incomplete {
+impl IncompleteReason {
     /// Returns the name used in SQL and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -164,7 +164,7 @@ impl Incomplete {
 
 /// The outcome and actual usage of an attempt, recorded before the last byte of the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settled {
+pub struct SettledAttempt {
     /// The outcome of the attempt.
     pub status: Status,
     /// The number of input tokens.
@@ -176,7 +176,7 @@ pub struct Settled {
     /// The cost charged to the tenants.
     pub cost_nano_usd: u64,
     /// The reason why the cost may differ from the provider's bill.
-    pub incomplete: Option<Incomplete>,
+    pub incomplete: Option<IncompleteReason>,
     /// The upstream's HTTP status, or 0 if none was received.
     pub http_status: u16,
     /// Whether the response was streamed.
@@ -192,5 +192,5 @@ pub struct Settled {
     pub id_at_provider: Option<Arc<str>>,
     /// The billing details other than token counts, or `None` if the cost is an estimate. Only set once the cluster
     /// uses the third release.
-    pub billed: Option<super::Billed>,
+    pub billed: Option<super::BillingDetails>,
 }

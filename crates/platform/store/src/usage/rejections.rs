@@ -3,11 +3,11 @@
 //! Counting touches only memory. Every two seconds the counts go to the database as one batch with a random ID, so a retry cannot add
 //! them twice. Counts that are still in memory when the process is killed are lost.
 
-use super::month_close::lock_books;
+use super::month_close::lock_totals;
 use super::period::QUARTER_US;
 use super::tags::{self, OTHER};
 use crate::db::Database;
-use crate::db::sql::{Value, sql, sql_of};
+use crate::db::sql::{Value, dynamic_sql, sql};
 use base::clock::wall_us;
 use jobs::{Job, Jobs, Schedule};
 use parking_lot::Mutex;
@@ -15,10 +15,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-const FLUSH_EVERY: Duration = Duration::from_secs(2);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 const DAY_US: u64 = 86_400_000_000;
 /// The database keeps a batch for this long, and recognizes a retry only during that time.
-const KEPT_US: u64 = DAY_US;
+const RETENTION_US: u64 = DAY_US;
 /// Clients choose model names and tags, and each pair gets its own totals. These are the limits on pairs per day.
 const LABELS_PER_KEY_MAX: usize = 200;
 const LABELS_MAX: usize = 50_000;
@@ -60,13 +60,13 @@ pub enum UnsentReason {
 
 /// A node's counts of unsent requests. Clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub struct Rejections(Arc<Mutex<Pending>>);
+pub struct Rejections(Arc<Mutex<PendingCounts>>);
 
 /// A model name and a tag.
 type Labels = (Option<Arc<str>>, Option<Arc<str>>);
 
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingCounts {
     /// Rejected and unreachable requests by quarter hour.
     counts: HashMap<(u64, UnsentRequest), [u64; 2]>,
     day: u64,
@@ -102,7 +102,7 @@ impl Rejections {
     /// Starts the job that writes the counts to the database, with a final run at shutdown.
     pub fn start(self, jobs: &Jobs, database: Database) {
         let job = Job::new("rejection-counts").uses_database();
-        let schedule = Schedule::every(FLUSH_EVERY).with_final_run();
+        let schedule = Schedule::every(FLUSH_INTERVAL).with_final_run();
         jobs.schedule(job, schedule, (self, database, None::<Batch>), |(rejections, database, batch)| {
             Box::pin(async move {
                 if batch.is_some() {
@@ -133,7 +133,7 @@ impl Rejections {
     }
 }
 
-impl Pending {
+impl PendingCounts {
     /// Replaces the model and the tag of a request whose key has used too many different ones today.
     fn limit_labels(&mut self, request: &mut UnsentRequest, day: u64) {
         let Some(key) = request.key else {
@@ -164,22 +164,22 @@ impl Pending {
 impl Batch {
     pub(super) async fn write(&mut self, database: &Database) -> Result<(), sqlx::Error> {
         let now = wall_us();
-        if self.in_doubt_since_us.is_some_and(|since| now.saturating_sub(since) > KEPT_US / 2) {
+        if self.in_doubt_since_us.is_some_and(|since| now.saturating_sub(since) > RETENTION_US / 2) {
             tracing::warn!("dropped some counts of rejected requests because they may already be in the database");
             return Ok(());
         }
         let mut change = database.begin().await?;
         let untagged = self.counts.iter().map(|((_, request), _)| request).filter(|request| request.tag.is_none());
         let keys = untagged.filter_map(|request| request.key).collect();
-        let tags = tags::of_keys(&mut change, keys).await?;
-        let closed = lock_books(&mut change).await?;
+        let tags = tags::load_key_tags(&mut change, keys).await?;
+        let closed = lock_totals(&mut change).await?;
         let id = |id: Option<[u8; 16]>| Value::from(id.as_ref().map_or(&[][..], |id| &id[..]));
         let name = |name: Option<&Arc<str>>| Value::from(name.map_or("", |name| &**name));
         let mut place = 0;
         while place < self.counts.len() {
             // Powers of two keep the number of prepared statements small.
             let count = (1 << (self.counts.len() - place).ilog2()).min(STATEMENT_MAX);
-            let mut query = sql_of(insertion(count));
+            let mut query = dynamic_sql(insert_sql(count));
             for (at, ((quarter, request), counts)) in self.counts.iter().enumerate().skip(place).take(count) {
                 let tag = request.tag.as_ref().or_else(|| tags.get(&request.key?));
                 query = query
@@ -197,13 +197,13 @@ impl Batch {
         // Each batch removes more old rows than it adds, but never enough to delay other writers.
         let old = sql("DELETE FROM usage_rejections WHERE (batch_id, place) IN \
                        (SELECT batch_id, place FROM usage_rejections WHERE created_at < $1 LIMIT $2)");
-        change.run(old.bind(now.saturating_sub(KEPT_US)).bind(self.counts.len() as u64 + 1_000)).await?;
+        change.run(old.bind(now.saturating_sub(RETENTION_US)).bind(self.counts.len() as u64 + 1_000)).await?;
         self.in_doubt_since_us.get_or_insert(now);
         change.commit().await
     }
 }
 
-fn insertion(rows: usize) -> String {
+fn insert_sql(rows: usize) -> String {
     let width = COLUMNS.split(", ").count();
     let row = |row: usize| (1..=width).map(|at| format!("${}", row * width + at)).collect::<Vec<_>>().join(", ");
     let values = (0..rows).map(row).collect::<Vec<_>>().join("), (");

@@ -4,12 +4,14 @@
 
 use super::days::{Days, date};
 use super::month::Month;
-use super::period::{Period, QUARTER_US, inside};
+use super::period::{Period, QUARTER_US, period_condition};
 use super::quantities::{self, Quantities};
 use super::rollups::{self, HAS_ANY};
-use super::summary::{By, SUMS, SummaryError, UsageSum, added_up, has_rows, read_sum, rows_added_up};
+use super::summary::{
+    GroupBy, SummaryError, TOTAL_COLUMNS, UsageSum, has_rows, read_sum, sum_columns_sql, sum_records_sql,
+};
 use crate::db::Database;
-use crate::db::sql::{Query, Row, Value, sql_of};
+use crate::db::sql::{Query, Row, Value, dynamic_sql};
 use gateway_config::calendar::Calendar;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -20,7 +22,7 @@ pub const REPORT_ROWS_MAX: usize = 300_000;
 
 /// The filters of a report. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Only {
+pub struct ReportFilter {
     /// The ID of the key to filter by.
     pub key: Option<[u8; 16]>,
     /// The ID of the user to filter by.
@@ -37,7 +39,7 @@ pub struct Only {
     pub top: Option<usize>,
 }
 
-impl Only {
+impl ReportFilter {
     /// Returns the SQL condition and its values. Parameter numbers start at `first`.
     fn condition(&self, first: usize) -> (String, Vec<Value>) {
         let ids = [("key_id", self.key), ("user_id", self.user), ("team_id", self.team)];
@@ -70,8 +72,8 @@ pub struct ReportRow {
 /// See [`SummaryError`].
 pub async fn usage_report(
     database: &Database,
-    by: &[By],
-    only: &Only,
+    by: &[GroupBy],
+    only: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
@@ -84,19 +86,19 @@ pub async fn usage_report(
 /// See [`SummaryError`].
 pub async fn usage_charges(
     database: &Database,
-    only: &Only,
+    only: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
-    let by = &[By::Day, By::Team, By::Key, By::Model, By::Provider, By::Tag];
+    let by = &[GroupBy::Day, GroupBy::Team, GroupBy::Key, GroupBy::Model, GroupBy::Provider, GroupBy::Tag];
     report(database, Layout { by, has_quantities: true }, only, period, calendar).await
 }
 
 /// The columns of a report.
 #[derive(Clone, Copy)]
 struct Layout<'a> {
-    by: &'a [By],
-    /// Whether quantities are included. This requires [`By::Day`], because only the quarter-hour totals have
+    by: &'a [GroupBy],
+    /// Whether quantities are included. This requires [`GroupBy::Day`], because only the quarter-hour totals have
     /// quantities.
     has_quantities: bool,
 }
@@ -104,25 +106,25 @@ struct Layout<'a> {
 async fn report(
     database: &Database,
     layout: Layout<'_>,
-    only: &Only,
+    only: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
     let by = layout.by;
-    let days = Days::of(database, period, calendar).await?;
-    let cut = period.cut_quarters();
+    let days = Days::load(database, period, calendar).await?;
+    let cut = period.partial_quarters();
     // The database can only apply the row limit if a single query produces the whole report.
-    let top = only.top.filter(|_| cut.is_empty() && !by.iter().any(|by| matches!(by, By::Day | By::Month)));
-    let whole = of_sums(layout, &Only { top, ..only.clone() }, period.whole_quarters(), &days, calendar);
-    let of_cut = cut.iter().map(|&quarter| of_rows(layout, only, period, quarter, &days));
+    let top = only.top.filter(|_| cut.is_empty() && !by.iter().any(|by| matches!(by, GroupBy::Day | GroupBy::Month)));
+    let whole = totals_queries(layout, &ReportFilter { top, ..only.clone() }, period.whole_quarters(), &days, calendar);
+    let of_cut = cut.iter().map(|&quarter| records_query(layout, only, period, quarter, &days));
     let mut queries: Vec<(Query, bool)> = whole.into_iter().chain(of_cut).map(|query| (query, false)).collect();
-    for quarter in period.cut_periods() {
-        let unsent = of_sums(layout, &Only { top: None, ..only.clone() }, quarter, &days, calendar);
+    for quarter in period.partial_periods() {
+        let unsent = totals_queries(layout, &ReportFilter { top: None, ..only.clone() }, quarter, &days, calendar);
         queries.extend(unsent.into_iter().map(|query| (query, true)));
     }
     let mut rows: BTreeMap<Vec<String>, ReportRow> = BTreeMap::new();
     for (query, only_unsent) in queries {
-        let found = database.all(query).await?;
+        let found = database.fetch_all(query).await?;
         if rows.len().max(found.len()) > REPORT_ROWS_MAX {
             return Err(SummaryError::TooLong);
         }
@@ -144,7 +146,7 @@ async fn report(
         }
     }
     let mut rows: Vec<ReportRow> = rows.into_values().collect();
-    let is_time: Vec<bool> = by.iter().map(|by| matches!(by, By::Day | By::Month)).collect();
+    let is_time: Vec<bool> = by.iter().map(|by| matches!(by, GroupBy::Day | GroupBy::Month)).collect();
     rows.sort_by_cached_key(|row| {
         let times = row.of.iter().zip(&is_time).filter(|(_, is_time)| **is_time).map(|(time, _)| time.clone());
         (times.collect::<Vec<_>>(), Reverse((row.sum.cost_nano_usd, row.sum.charged_tokens, row.sum.calls)))
@@ -153,11 +155,11 @@ async fn report(
     Ok(rows)
 }
 
-fn columns(days: &Days, by: &[By]) -> String {
+fn columns(days: &Days, by: &[GroupBy]) -> String {
     let columns = by.iter().enumerate().map(|(place, by)| {
         let column = match by {
-            By::Day => "d".to_owned(),
-            By::Month => days.month(),
+            GroupBy::Day => "d".to_owned(),
+            GroupBy::Month => days.month(),
             other => other.column(""),
         };
         format!("{column} AS w{place}")
@@ -166,20 +168,30 @@ fn columns(days: &Days, by: &[By]) -> String {
 }
 
 /// Wraps a query to add the names of keys, users and teams, and to cap the number of rows.
-fn named(by: &[By], sums: &str) -> String {
-    let names = by.iter().enumerate().map(|(place, by)| format!(", {} AS n{place}", by.name_of(&format!("w{place}"))));
+fn join_names(by: &[GroupBy], sums: &str) -> String {
+    let names = by.iter().enumerate().map(|(place, by)| format!(", {} AS n{place}", by.name_sql(&format!("w{place}"))));
     format!("SELECT s.*{} FROM ({sums}) AS s LIMIT {}", names.collect::<String>(), REPORT_ROWS_MAX + 1)
 }
 
-fn numbers(by: &[By]) -> String {
+fn numbers(by: &[GroupBy]) -> String {
     (1..=by.len()).map(|number| number.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calendar: &Calendar) -> Vec<Query> {
+fn totals_queries(
+    layout: Layout<'_>,
+    only: &ReportFilter,
+    period: Period,
+    days: &Days,
+    calendar: &Calendar,
+) -> Vec<Query> {
     let by = layout.by;
-    let sums = if layout.has_quantities { [&SUMS[..], &quantities::COLUMNS[..]].concat() } else { SUMS.to_vec() };
+    let sums = if layout.has_quantities {
+        [&TOTAL_COLUMNS[..], &quantities::COLUMNS[..]].concat()
+    } else {
+        TOTAL_COLUMNS.to_vec()
+    };
     let columns = columns(days, by);
-    let added_up = added_up(&sums);
+    let added_up = sum_columns_sql(&sums);
     let numbers = numbers(by);
     let query = |period: Period, parts: String| {
         let (condition, values) = only.condition(7);
@@ -199,21 +211,22 @@ fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calenda
             ),
             None => text,
         };
-        period.bind_quarters(sql_of(named(by, &text))).bind_all(values)
+        period.bind_quarters(dynamic_sql(join_names(by, &text))).bind_all(values)
     };
     let as_of_day = |period: Period, day: u64| {
-        query(period, format!("SELECT p.*, CAST({day} AS BIGINT) AS d FROM ({}) AS p", rollups::of(period)))
+        query(period, format!("SELECT p.*, CAST({day} AS BIGINT) AS d FROM ({}) AS p", rollups::period_sql(period)))
     };
-    match (by.contains(&By::Day), by.contains(&By::Month)) {
+    match (by.contains(&GroupBy::Day), by.contains(&GroupBy::Month)) {
         (false, false) => vec![as_of_day(period, 0)],
-        (false, true) if period.is_of_days() => {
-            let of_month = |day: &u64| Some(as_of_day(period.within(Month::of_day(*day, calendar)?.period)?, *day));
+        (false, true) if period.is_day_aligned() => {
+            let of_month =
+                |day: &u64| Some(as_of_day(period.intersect(Month::from_day(*day, calendar)?.period)?, *day));
             days.months.iter().filter_map(of_month).collect()
         }
         _ => {
             let day = days.day("quarter");
             let sums = sums.join(", ");
-            let inside = inside("quarter");
+            let inside = period_condition("quarter");
             let range = "quarter >= $1 - $2 AND quarter < $4 + $5";
             vec![query(
                 period,
@@ -224,21 +237,22 @@ fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calenda
 }
 
 /// Builds the query that aggregates the records of one quarter hour that fall within the period.
-fn of_rows(layout: Layout<'_>, only: &Only, period: Period, quarter: u64, days: &Days) -> Query {
+fn records_query(layout: Layout<'_>, only: &ReportFilter, period: Period, quarter: u64, days: &Days) -> Query {
     let (condition, values) = only.condition(9);
     let by = layout.by;
-    let more = if layout.has_quantities { format!(", {}", added_up(&quantities::COLUMNS)) } else { String::new() };
+    let more =
+        if layout.has_quantities { format!(", {}", sum_columns_sql(&quantities::COLUMNS)) } else { String::new() };
     let text = format!(
         "SELECT {columns}, {sums}{more} FROM (SELECT e.*, {day} AS d FROM usage_entries_classified AS e \
          WHERE started_at >= $7 AND started_at < $8 AND {inside}) AS g WHERE 1 = 1{condition} GROUP BY {numbers}",
         columns = columns(days, by),
-        sums = rows_added_up(),
+        sums = sum_records_sql(),
         day = days.day(&format!("(started_at / {QUARTER_US})")),
-        inside = inside("started_at"),
+        inside = period_condition("started_at"),
         numbers = numbers(by),
     );
     let from = period.earliest_us().max(quarter * QUARTER_US);
-    let query = period.bind(sql_of(named(by, &text))).bind(from);
+    let query = period.bind(dynamic_sql(join_names(by, &text))).bind(from);
     query.bind(period.end_us().min((quarter + 1) * QUARTER_US)).bind_all(values)
 }
 
@@ -249,15 +263,15 @@ fn read(row: &Row, layout: Layout<'_>) -> Result<ReportRow, sqlx::Error> {
         let what = format!("w{place}");
         let name = format!("n{place}");
         read.of.push(match by {
-            By::Key | By::User | By::Team | By::Session => {
+            GroupBy::Key | GroupBy::User | GroupBy::Team | GroupBy::Session => {
                 row.optional_bytes::<16>(&what)?.map(hex::encode).unwrap_or_default()
             }
-            By::Model | By::Provider | By::Tag => row.text(&what)?,
-            By::Day => date(row.whole(&what)?),
-            By::Month => date(row.whole(&what)?).get(..7).unwrap_or_default().to_owned(),
+            GroupBy::Model | GroupBy::Provider | GroupBy::Tag => row.text(&what)?,
+            GroupBy::Day => date(row.unsigned(&what)?),
+            GroupBy::Month => date(row.unsigned(&what)?).get(..7).unwrap_or_default().to_owned(),
         });
         read.names.push(match by {
-            By::Key | By::User | By::Team => row.optional_text(&name)?,
+            GroupBy::Key | GroupBy::User | GroupBy::Team => row.optional_text(&name)?,
             _ => None,
         });
     }

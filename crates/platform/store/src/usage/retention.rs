@@ -6,18 +6,18 @@ use jobs::{Job, Jobs, Schedule};
 use std::time::Duration;
 
 const DAY_US: u64 = 86_400_000_000;
-const QUARTERS_OF_DAY: u64 = 96;
+const QUARTERS_PER_DAY: u64 = 96;
 /// The maximum number of rows that one statement deletes, which keeps lock times short.
 const REMOVED_MAX: u64 = 5_000;
 /// The maximum time for which a quota window can be open, which is two months.
 const OPEN_DAYS: u64 = 62;
-const LOOK_EVERY: Duration = Duration::from_secs(3_600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The number of runs between full scans for old records that arrived late, which makes one full scan per day.
-const LOOKS_FOR_ALL: u64 = 24;
+const RUNS_PER_FULL_SCAN: u64 = 24;
 
 /// The retention periods in days. 0 keeps the data permanently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeptDays {
+pub struct RetentionDays {
     /// The retention period of usage records.
     pub rows: u64,
     /// The retention period of usage totals.
@@ -25,11 +25,11 @@ pub struct KeptDays {
 }
 
 /// Starts the job that deletes old usage records and totals. Every node may run it.
-pub fn keep_for(jobs: &Jobs, database: Database, days: KeptDays) {
-    if days == KeptDays::default() {
+pub fn start_retention(jobs: &Jobs, database: Database, days: RetentionDays) {
+    if days == RetentionDays::default() {
         return;
     }
-    let schedule = Schedule::every(LOOK_EVERY).first_after(Duration::ZERO);
+    let schedule = Schedule::every(CLEANUP_INTERVAL).first_after(Duration::ZERO);
     let retention = Retention { database, days, runs: 0, checked_wall_us: 0 };
     jobs.schedule(Job::new("usage-retention").needs_database(), schedule, retention, |retention| {
         Box::pin(async move {
@@ -46,7 +46,7 @@ pub fn keep_for(jobs: &Jobs, database: Database, days: KeptDays) {
 /// The state of the retention job.
 struct Retention {
     database: Database,
-    days: KeptDays,
+    days: RetentionDays,
     runs: u64,
     /// Records from before this time have already been checked.
     checked_wall_us: u64,
@@ -60,7 +60,7 @@ impl Retention {
             return Ok(());
         }
         let before = now.saturating_sub(days * DAY_US);
-        let from = if self.runs.is_multiple_of(LOOKS_FOR_ALL) { 0 } else { self.checked_wall_us };
+        let from = if self.runs.is_multiple_of(RUNS_PER_FULL_SCAN) { 0 } else { self.checked_wall_us };
         let removed = remove(&self.database, from, before).await?;
         if removed > 0 {
             tracing::info!(removed, days, "deleted usage records older than the retention period");
@@ -95,7 +95,7 @@ pub(super) async fn remove(database: &Database, looked_wall_us: u64, wall_us: u6
     .bind(looked_wall_us.max(open));
     let mut removed = 0;
     for some in [over, uncounted] {
-        removed += in_portions(database, some).await?;
+        removed += delete_in_batches(database, some).await?;
     }
     Ok(removed)
 }
@@ -103,7 +103,7 @@ pub(super) async fn remove(database: &Database, looked_wall_us: u64, wall_us: u6
 /// Deletes the totals of UTC days that ended before `wall_us`, and the groups that have had no attempts since.
 pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     let day = wall_us / DAY_US;
-    let quarter = day * QUARTERS_OF_DAY;
+    let quarter = day * QUARTERS_PER_DAY;
     for (text, before) in [
         (
             "DELETE FROM usage_quarters WHERE (quarter, group_id, day) IN (SELECT quarter, group_id, day \
@@ -121,14 +121,14 @@ pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(),
             day,
         ),
     ] {
-        in_portions(database, sql(text).bind(before).bind(REMOVED_MAX)).await?;
+        delete_in_batches(database, sql(text).bind(before).bind(REMOVED_MAX)).await?;
     }
     database.run(sql("DELETE FROM usage_groups WHERE last_day < $1").bind(day)).await.map(drop)
 }
 
 /// Repeats a statement that deletes at most [`REMOVED_MAX`] rows until none are left. Returns the number of deleted
 /// rows.
-async fn in_portions(database: &Database, some: Query) -> Result<u64, sqlx::Error> {
+async fn delete_in_batches(database: &Database, some: Query) -> Result<u64, sqlx::Error> {
     let mut removed = 0;
     loop {
         let now = database.run(some.clone()).await?;

@@ -3,34 +3,34 @@
 //! Totals are subtracted as well as added. For example, a month in Berlin is the UTC month plus one hour at its start
 //! and minus one hour at its end.
 
-use super::month::{date_of, day_of};
-use super::period::{Period, inside};
-use super::summary::SUMS;
+use super::month::{date_from_day, day_from_date};
+use super::period::{Period, period_condition};
+use super::summary::TOTAL_COLUMNS;
 
-const OF_DAY: u64 = 96;
+const QUARTERS_PER_DAY: u64 = 96;
 /// The totals tables, each with its time column and the number of quarter hours per unit of that column.
 const TABLES: [(&str, &str, u64); 4] = [
     ("usage_quarters", "quarter", 1),
-    ("usage_days", "utc_day", OF_DAY),
-    ("usage_months", "first_day", OF_DAY),
-    ("usage_years", "first_day", OF_DAY),
+    ("usage_days", "utc_day", QUARTERS_PER_DAY),
+    ("usage_months", "first_day", QUARTERS_PER_DAY),
+    ("usage_years", "first_day", QUARTERS_PER_DAY),
 ];
 
 /// Omits the groups whose parts cancel each other out.
 pub(super) const HAS_ANY: &str = "HAVING sum(calls) > 0 OR sum(cost_nano_usd) <> 0 OR sum(rejected + unreachable) > 0";
 
-/// Returns a statement whose rows (`group_id` and [`SUMS`]) add up to a period. Bind the period with
+/// Returns a statement whose rows (`group_id` and [`TOTAL_COLUMNS`]) add up to a period. Bind the period with
 /// [`Period::bind_quarters`].
-pub(super) fn of(period: Period) -> String {
-    let [first, end] = period.sure_quarters();
-    let sums = SUMS.join(", ");
-    let inside = inside("quarter");
+pub(super) fn period_sql(period: Period) -> String {
+    let [first, end] = period.interior_quarters();
+    let sums = TOTAL_COLUMNS.join(", ");
+    let inside = period_condition("quarter");
     let around =
         [format!("quarter >= $1 - $2 AND quarter < {first}"), format!("quarter >= {end} AND quarter < $4 + $5")];
     let around = around.map(|range| format!("SELECT group_id, {sums} FROM usage_quarters WHERE {range} AND {inside}"));
     let within = steps(first, end).into_iter().map(|(table, from, to)| {
         let (table, column, unit) = TABLES[table];
-        let sums = if from < to { sums.clone() } else { SUMS.map(|sum| format!("-{sum}")).join(", ") };
+        let sums = if from < to { sums.clone() } else { TOTAL_COLUMNS.map(|sum| format!("-{sum}")).join(", ") };
         format!(
             "SELECT group_id, {sums} FROM {table} WHERE {column} >= {} AND {column} < {}",
             from.min(to) / unit,
@@ -60,16 +60,20 @@ fn steps(mut from: u64, mut to: u64) -> Vec<(usize, u64, u64)> {
 }
 
 fn nearest_day(quarter: u64) -> u64 {
-    (quarter + OF_DAY / 2) / OF_DAY * OF_DAY
+    (quarter + QUARTERS_PER_DAY / 2) / QUARTERS_PER_DAY * QUARTERS_PER_DAY
 }
 
 /// Rounds a quarter hour to the nearest start of a month. A value beyond the end of the calendar is returned unchanged.
 fn nearest_month(quarter: u64) -> u64 {
-    date_of(quarter / OF_DAY + 15).and_then(|date| day_of(date.first_of_month())).map_or(quarter, |day| day * OF_DAY)
+    date_from_day(quarter / QUARTERS_PER_DAY + 15)
+        .and_then(|date| day_from_date(date.first_of_month()))
+        .map_or(quarter, |day| day * QUARTERS_PER_DAY)
 }
 
 fn nearest_year(quarter: u64) -> u64 {
-    date_of(quarter / OF_DAY + 182).and_then(|date| day_of(date.first_of_year())).map_or(quarter, |day| day * OF_DAY)
+    date_from_day(quarter / QUARTERS_PER_DAY + 182)
+        .and_then(|date| day_from_date(date.first_of_year()))
+        .map_or(quarter, |day| day * QUARTERS_PER_DAY)
 }
 
 #[cfg(test)]
@@ -78,14 +82,14 @@ mod tests {
 
     #[test]
     fn a_berlin_month_is_the_utc_month_shifted_by_an_hour() {
-        let [december, january] = [20_788, 20_819].map(|day| day * OF_DAY);
+        let [december, january] = [20_788, 20_819].map(|day| day * QUARTERS_PER_DAY);
         assert_eq!(
             steps(december - 4, january - 4),
             [(0, december - 4, december), (0, january, january - 4), (2, december, january)]
         );
         assert_eq!(steps(december + 46, december + 50), [(0, december + 46, december + 50)]);
         assert_eq!(steps(december, december), []);
-        let year = january - 365 * OF_DAY;
+        let year = january - 365 * QUARTERS_PER_DAY;
         assert_eq!(steps(year, december), [(2, january, december), (3, year, january)]);
     }
 }

@@ -1,11 +1,11 @@
 //! SQL storage for usage records: idempotent batch inserts and paginated reads.
 
-use super::batch_totals::Sums;
-use super::period::{Period, inside};
-use super::record::{Incomplete, Intent, Settled};
+use super::batch_totals::BatchTotals;
+use super::period::{Period, period_condition};
+use super::record::{IncompleteReason, Intent, SettledAttempt};
 use super::tags;
-use crate::db::sql::{Query, Row, Value, sql, sql_in_order, sql_of};
-use crate::db::{Change, Database};
+use crate::db::sql::{Query, Row, Value, dynamic_sql, positional_sql, sql};
+use crate::db::{Database, DbTransaction};
 use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 
@@ -21,7 +21,7 @@ const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id
                        findings, quarter, tag, provider_request_id, billed";
 
 /// Returns the insert statement for `rows` records, with numbered parameters.
-fn numbered(rows: usize) -> String {
+fn numbered_sql(rows: usize) -> String {
     let columns = COLUMNS.split(", ").count();
     let row =
         |row: usize| (1..=columns).map(|column| format!("${}", row * columns + column)).collect::<Vec<_>>().join(", ");
@@ -30,7 +30,7 @@ fn numbered(rows: usize) -> String {
 }
 
 /// Returns the insert statement for SQLite, which also marks whether the records' totals are written separately.
-fn unnumbered(rows: usize, is_summed: bool) -> String {
+fn unnumbered_sql(rows: usize, is_summed: bool) -> String {
     let row = format!("({}, {})", vec!["?"; COLUMNS.split(", ").count()].join(", "), u8::from(is_summed));
     let values = vec![row; rows].join(", ");
     format!("INSERT INTO usage_entries ({COLUMNS}, summed) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
@@ -38,11 +38,14 @@ fn unnumbered(rows: usize, is_summed: bool) -> String {
 
 /// Starts a transaction and inserts these records, leaving existing records unchanged. A record without a tag gets its
 /// key's tag.
-pub(super) async fn begin_with(database: &Database, rows: &mut [(Intent, Settled)]) -> Result<Change, sqlx::Error> {
+pub(super) async fn begin_and_insert(
+    database: &Database,
+    rows: &mut [(Intent, SettledAttempt)],
+) -> Result<DbTransaction, sqlx::Error> {
     let mut change = database.begin().await?;
-    tags::add_those_of_keys(&mut change, rows).await?;
-    super::month_close::keep_out(&mut change, rows).await?;
-    let sums = if database.is_server() { None } else { Sums::of(rows) };
+    tags::apply_key_tags(&mut change, rows).await?;
+    super::month_close::move_late_records(&mut change, rows).await?;
+    let sums = if database.is_server() { None } else { BatchTotals::from_rows(rows) };
     if let Some(sums) = sums {
         if insert(&mut change, rows, true).await? == rows.len() as u64 {
             sums.add(&mut change).await?;
@@ -59,14 +62,18 @@ pub(super) async fn begin_with(database: &Database, rows: &mut [(Intent, Settled
 
 /// Inserts records and returns the number of new records. The database adds them to its totals unless `is_summed` is
 /// set.
-async fn insert(change: &mut Change, rows: &[(Intent, Settled)], is_summed: bool) -> Result<u64, sqlx::Error> {
+async fn insert(
+    change: &mut DbTransaction,
+    rows: &[(Intent, SettledAttempt)],
+    is_summed: bool,
+) -> Result<u64, sqlx::Error> {
     let mut rest = rows;
     let mut added = 0;
     while !rest.is_empty() {
         // Powers of two keep the number of prepared statements small.
         let count = (1 << rest.len().ilog2()).min(STATEMENT_MAX);
         let (now, later) = rest.split_at(count);
-        added += change.run(insertion(now, is_summed)).await?;
+        added += change.run(insert_query(now, is_summed)).await?;
         rest = later;
     }
     Ok(added)
@@ -77,11 +84,11 @@ fn statement(rows: usize, is_summed: bool) -> Query {
     const STATEMENTS: usize = STATEMENT_MAX.ilog2() as usize + 1;
     static TEXTS: [OnceLock<[String; 3]>; STATEMENTS] = [const { OnceLock::new() }; STATEMENTS];
     let [numbered, single, summed] = TEXTS[rows.ilog2() as usize]
-        .get_or_init(|| [self::numbered(rows), unnumbered(rows, false), unnumbered(rows, true)]);
-    sql_in_order(numbered, if is_summed { summed } else { single })
+        .get_or_init(|| [self::numbered_sql(rows), unnumbered_sql(rows, false), unnumbered_sql(rows, true)]);
+    positional_sql(numbered, if is_summed { summed } else { single })
 }
 
-fn insertion(rows: &[(Intent, Settled)], is_summed: bool) -> Query {
+fn insert_query(rows: &[(Intent, SettledAttempt)], is_summed: bool) -> Query {
     rows.iter().fold(statement(rows.len(), is_summed), |query, (intent, settled)| {
         query
             .bind(intent.call.to_string().as_str())
@@ -108,12 +115,12 @@ fn insertion(rows: &[(Intent, Settled)], is_summed: bool) -> Query {
             .bind(intent.counted.windows.month)
             .bind(intent.counted.quotas)
             .bind(intent.session)
-            .bind(settled.incomplete.map(Incomplete::as_str))
+            .bind(settled.incomplete.map(IncompleteReason::as_str))
             .bind(settled.findings.as_deref())
             .bind(intent.counted.windows.quarter)
             .bind(intent.tag.as_deref())
             .bind(settled.id_at_provider.as_deref())
-            .bind(settled.billed.as_ref().map(super::Billed::written).as_deref())
+            .bind(settled.billed.as_ref().map(super::BillingDetails::encode).as_deref())
     })
 }
 
@@ -191,21 +198,21 @@ pub struct UsageQuery {
     /// The period in which the attempts started.
     pub period: Period,
     /// The position after which the page starts.
-    pub after: Option<UsagePlace>,
+    pub after: Option<UsageCursor>,
     /// The maximum number of records, capped at [`PAGE_MAX`].
     pub limit: u32,
 }
 
 /// The position of a record in chronological order. The position stays valid if the record is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct UsagePlace {
+pub struct UsageCursor {
     /// The time at which the attempt started.
     pub started_at: u64,
     /// The ID of the record.
     pub request_id: String,
 }
 
-impl From<&UsageRow> for UsagePlace {
+impl From<&UsageRow> for UsageCursor {
     fn from(row: &UsageRow) -> Self {
         Self { started_at: row.started_at, request_id: row.request_id.clone() }
     }
@@ -218,16 +225,16 @@ impl From<&UsageRow> for UsagePlace {
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn usage_page(database: &Database, query: &UsageQuery) -> Result<Vec<UsageRow>, sqlx::Error> {
     // No ID is empty, so the first page can also start after a position.
-    let begin = UsagePlace { started_at: query.period.earliest_us(), request_id: String::new() };
+    let begin = UsageCursor { started_at: query.period.earliest_us(), request_id: String::new() };
     let after = query.after.as_ref().map_or(&begin, |after| after.max(&begin));
     // List the columns explicitly, so that the prepared statement survives when a newer release adds a column.
     let text = format!(
         "SELECT {COLUMNS} FROM usage_entries WHERE (started_at, request_id) > ($7, $8) AND started_at < $4 + $5 AND {} \
          ORDER BY started_at, request_id LIMIT $9",
-        inside("started_at")
+        period_condition("started_at")
     );
-    let rows = query.period.bind(sql_of(text)).bind(after.started_at).bind(after.request_id.as_str());
-    database.all(rows.bind(u64::from(query.limit.min(PAGE_MAX)))).await?.iter().map(read).collect()
+    let rows = query.period.bind(dynamic_sql(text)).bind(after.started_at).bind(after.request_id.as_str());
+    database.fetch_all(rows.bind(u64::from(query.limit.min(PAGE_MAX)))).await?.iter().map(read).collect()
 }
 
 /// A query for the most recent usage records, optionally filtered by key or model.
@@ -240,13 +247,13 @@ pub struct LatestQuery {
     /// The model to filter by, which matches the requested name or the label of the pool.
     pub model: Option<String>,
     /// The position before which the page starts.
-    pub before: Option<UsagePlace>,
+    pub before: Option<UsageCursor>,
     /// The maximum number of records, capped at [`PAGE_MAX`].
     pub limit: u32,
 }
 
 /// The maximum number of records scanned for one page, which bounds the cost of a filter that rarely matches.
-const LOOKED_THROUGH_MAX: u64 = 20_000;
+const SCANNED_MAX: u64 = 20_000;
 
 /// Returns one page of records, newest first, and the position of the next page if there may be one.
 ///
@@ -255,18 +262,19 @@ const LOOKED_THROUGH_MAX: u64 = 20_000;
 pub async fn latest_usage(
     database: &Database,
     query: &LatestQuery,
-) -> Result<(Vec<UsageRow>, Option<UsagePlace>), sqlx::Error> {
-    let end = UsagePlace { started_at: query.period.end_us().min(i64::MAX as u64), request_id: String::new() };
+) -> Result<(Vec<UsageRow>, Option<UsageCursor>), sqlx::Error> {
+    let end = UsageCursor { started_at: query.period.end_us().min(i64::MAX as u64), request_id: String::new() };
     let before = query.before.as_ref().map_or(&end, |before| before.min(&end));
     let rows = format!(
         "FROM usage_entries WHERE (started_at, request_id) < ($7, $8) AND started_at >= $1 - $2 AND {} \
          ORDER BY started_at DESC, request_id DESC LIMIT",
-        inside("started_at")
+        period_condition("started_at")
     );
-    let bind = |text: String| query.period.bind(sql_of(text)).bind(before.started_at).bind(before.request_id.as_str());
+    let bind =
+        |text: String| query.period.bind(dynamic_sql(text)).bind(before.started_at).bind(before.request_id.as_str());
     let limit = u64::from(query.limit.min(PAGE_MAX));
     let is_search = query.key_id.is_some() || query.model.is_some();
-    let looked_through = if is_search { LOOKED_THROUGH_MAX } else { limit };
+    let looked_through = if is_search { SCANNED_MAX } else { limit };
     let mut wanted = Vec::new();
     let mut values = Vec::new();
     if let Some(key_id) = &query.key_id {
@@ -282,7 +290,7 @@ pub async fn latest_usage(
         "SELECT {COLUMNS} FROM (SELECT {COLUMNS} {rows} $9) AS latest {wanted} \
          ORDER BY started_at DESC, request_id DESC LIMIT $10"
     );
-    let found = database.all(bind(text).bind(looked_through).bind(limit).bind_all(values)).await?;
+    let found = database.fetch_all(bind(text).bind(looked_through).bind(limit).bind_all(values)).await?;
     let found = found.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     if found.len() as u64 == limit || !is_search {
         let last = found.last().filter(|_| found.len() as u64 == limit).map(Into::into);
@@ -291,30 +299,30 @@ pub async fn latest_usage(
     // The page is not full. Either all records were scanned, or the scan limit was reached and the next page continues
     // from there.
     let last = bind(format!("SELECT started_at, request_id {rows} 1 OFFSET $9")).bind(looked_through - 1);
-    Ok((found, database.first(last).await?.map(place).transpose()?))
+    Ok((found, database.fetch_optional(last).await?.map(read_cursor).transpose()?))
 }
 
 /// Returns the position of the record with this ID, if the record exists.
-pub async fn usage_place(database: &Database, request_id: &str) -> Result<Option<UsagePlace>, sqlx::Error> {
+pub async fn usage_cursor(database: &Database, request_id: &str) -> Result<Option<UsageCursor>, sqlx::Error> {
     let query = sql("SELECT started_at, request_id FROM usage_entries WHERE request_id = $1").bind(request_id);
-    database.first(query).await?.map(place).transpose()
+    database.fetch_optional(query).await?.map(read_cursor).transpose()
 }
 
-fn place(row: Row) -> Result<UsagePlace, sqlx::Error> {
-    Ok(UsagePlace { started_at: row.whole("started_at")?, request_id: row.text("request_id")? })
+fn read_cursor(row: Row) -> Result<UsageCursor, sqlx::Error> {
+    Ok(UsageCursor { started_at: row.unsigned("started_at")?, request_id: row.text("request_id")? })
 }
 
 /// Returns all attempts of a request, in order.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn calls_of(database: &Database, request_id: &str) -> Result<Vec<UsageRow>, sqlx::Error> {
+pub async fn request_attempts(database: &Database, request_id: &str) -> Result<Vec<UsageRow>, sqlx::Error> {
     // No request has more attempts, because each must be admitted separately within the request's timeout.
     const CALLS_MAX: usize = 64;
     let places = (1..=CALLS_MAX).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
-    let query = sql_of(format!("SELECT {COLUMNS} FROM usage_entries WHERE request_id IN ({places})"));
+    let query = dynamic_sql(format!("SELECT {COLUMNS} FROM usage_entries WHERE request_id IN ({places})"));
     let later = (1..CALLS_MAX).map(|call| format!("{request_id}.{call}"));
-    let rows = database.all(later.fold(query.bind(request_id), |query, id| query.bind(id.as_str()))).await?;
+    let rows = database.fetch_all(later.fold(query.bind(request_id), |query, id| query.bind(id.as_str()))).await?;
     let mut calls = rows.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     calls.sort_by_key(|row| (row.started_at, row.request_id.len()));
     Ok(calls)
@@ -322,25 +330,25 @@ pub async fn calls_of(database: &Database, request_id: &str) -> Result<Vec<Usage
 
 fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
     let id = |column: &str| row.optional_bytes::<16>(column).map(|id| id.map(hex::encode));
-    let small = |column: &str| row.whole(column).map(|value| u16::try_from(value).unwrap_or(u16::MAX));
+    let small = |column: &str| row.unsigned(column).map(|value| u16::try_from(value).unwrap_or(u16::MAX));
     let status = row.text("status")?;
     let http_status = small("http_status")?;
     // The stored status only shows whether the response completed, so derive upstream errors from the HTTP status.
     let status = match http_status {
-        _ if row.text("request_id")?.starts_with(super::CORRECTION) => "correction".to_owned(),
+        _ if row.text("request_id")?.starts_with(super::CORRECTION_PREFIX) => "correction".to_owned(),
         400..500 if status == "ok" => "refused".to_owned(),
         500.. if status == "ok" => "failed".to_owned(),
         _ => status,
     };
     let billing_details = row.optional_text("billed")?.filter(|text| !text.is_empty());
-    let billed = billing_details.as_deref().and_then(super::Billed::parse);
+    let billed = billing_details.as_deref().and_then(super::BillingDetails::parse);
     Ok(UsageRow {
         billing_details,
-        kind: billed.as_ref().and_then(super::Billed::kind).map(|kind| kind.name.to_owned()),
-        units: billed.as_ref().and_then(super::Billed::units),
+        kind: billed.as_ref().and_then(super::BillingDetails::kind).map(|kind| kind.name.to_owned()),
+        units: billed.as_ref().and_then(super::BillingDetails::units),
         request_id: row.text("request_id")?,
         status,
-        started_at: row.whole("started_at")?,
+        started_at: row.unsigned("started_at")?,
         key_id: id("key_id")?.unwrap_or_default(),
         user_id: id("user_id")?,
         team_id: id("team_id")?,
@@ -348,15 +356,15 @@ fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
         model: row.text("model")?,
         provider: row.text("provider")?,
         priority: u8::try_from(small("priority")?).unwrap_or(u8::MAX),
-        reserved_tokens: row.whole("reserved_tokens")?,
-        prompt_tokens: row.whole("prompt_tokens")?,
-        completion_tokens: row.whole("completion_tokens")?,
-        charged_tokens: row.whole("charged_tokens")?,
+        reserved_tokens: row.unsigned("reserved_tokens")?,
+        prompt_tokens: row.unsigned("prompt_tokens")?,
+        completion_tokens: row.unsigned("completion_tokens")?,
+        charged_tokens: row.unsigned("charged_tokens")?,
         cost_nano_usd: row.optional_signed("cost_nano_usd")?,
         http_status,
         streamed: small("streamed")? > 0,
-        latency_us: row.whole("latency_us")?,
-        queue_wait_us: row.whole("queue_wait_us")?,
+        latency_us: row.unsigned("latency_us")?,
+        queue_wait_us: row.unsigned("queue_wait_us")?,
         session_id: id("session_id")?,
         incomplete: row.optional_text("incomplete")?,
         findings: row.optional_text("findings")?,

@@ -37,7 +37,7 @@ pub(super) fn scan(dir: &Path, boot_id: &str, shipped: Position) -> Result<Scan,
     let segments = scan.segments.clone();
     for pair in segments.windows(2) {
         if pair[1] != pair[0] + 1 && pair[1] > shipped.segment {
-            return Err(JournalError::damaged(&segment::path(dir, pair[0] + 1), 0, "the file is missing"));
+            return Err(JournalError::corrupt(&segment::path(dir, pair[0] + 1), 0, "the file is missing"));
         }
     }
     for &number in &segments {
@@ -66,7 +66,7 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
             || (is_last && length == 0)
         {
             check_torn(&reader, length, same_boot)?;
-            return cut(dir, reader.path(), offset, length);
+            return truncate(dir, reader.path(), offset, length);
         }
         match reader.next(length)? {
             Some((Record::Header { segment, boot_id: of_segment }, _)) if offset == 0 && segment == number => {
@@ -87,7 +87,7 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
             }
             Some((Record::Decision(_), _)) if offset > 0 => {}
             Some(_) => {
-                return Err(JournalError::damaged(
+                return Err(JournalError::corrupt(
                     reader.path(),
                     offset,
                     "the header is missing or in the wrong place",
@@ -107,19 +107,19 @@ fn check_torn(reader: &Reader, length: u64, same_boot: bool) -> Result<(), Journ
     let bytes = fs::read(reader.path()).map_err(|source| JournalError::io(reader.path(), source))?;
     let rest = &bytes[usize::try_from(offset.min(length)).unwrap_or(0)..];
     if same_boot && codec::decode(rest) != Frame::Short {
-        return Err(JournalError::damaged(reader.path(), offset, "a record in the middle of the file is corrupt"));
+        return Err(JournalError::corrupt(reader.path(), offset, "a record in the middle of the file is corrupt"));
     }
     for start in 1..rest.len() {
         if let Frame::Whole { synced, .. } = codec::decode(&rest[start..])
             && (same_boot || synced > offset)
         {
-            return Err(JournalError::damaged(reader.path(), offset, "a corrupt record is followed by valid records"));
+            return Err(JournalError::corrupt(reader.path(), offset, "a corrupt record is followed by valid records"));
         }
     }
     Ok(())
 }
 
-fn cut(dir: &Path, path: &Path, keep: u64, length: u64) -> Result<bool, JournalError> {
+fn truncate(dir: &Path, path: &Path, keep: u64, length: u64) -> Result<bool, JournalError> {
     let failed = |source| JournalError::io(path, source);
     tracing::warn!(file = %path.display(), keep, dropped = length - keep, "removed an incomplete record from the end of the usage journal");
     if keep == 0 {

@@ -51,11 +51,11 @@ impl JournalError {
         Self::Io { path: path.display().to_string(), source }
     }
 
-    pub(super) fn damaged(path: &Path, offset: u64, problem: &'static str) -> Self {
+    pub(super) fn corrupt(path: &Path, offset: u64, problem: &'static str) -> Self {
         Self::Damaged { file: path.display().to_string(), offset, problem }
     }
 
-    fn newer(path: &Path, offset: u64, version: u8) -> Self {
+    fn unsupported_version(path: &Path, offset: u64, version: u8) -> Self {
         Self::Newer { file: path.display().to_string(), offset, version }
     }
 }
@@ -131,9 +131,9 @@ impl Reader {
                 self.offset += bytes as u64;
                 Ok(Some((record, synced)))
             }
-            Frame::Short => Err(JournalError::damaged(&self.path, self.offset, "the record is truncated")),
-            Frame::Bad(problem) => Err(JournalError::damaged(&self.path, self.offset, problem)),
-            Frame::Newer(version) => Err(JournalError::newer(&self.path, self.offset, version)),
+            Frame::Short => Err(JournalError::corrupt(&self.path, self.offset, "the record is truncated")),
+            Frame::Bad(problem) => Err(JournalError::corrupt(&self.path, self.offset, problem)),
+            Frame::Newer(version) => Err(JournalError::unsupported_version(&self.path, self.offset, version)),
         }
     }
 

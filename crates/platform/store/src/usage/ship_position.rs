@@ -5,7 +5,7 @@
 
 use super::segment::Position;
 use crate::db::sql::{Row, sql};
-use crate::db::{Change, Database};
+use crate::db::{Database, DbTransaction};
 use ledger::model::NodeId;
 use serde::Serialize;
 use std::fs;
@@ -20,12 +20,12 @@ pub(super) struct JournalId {
 }
 
 /// The name of the file in the journal's directory that contains the journal's ID.
-const NAME: &str = "id";
+const ID_FILE: &str = "id";
 
 impl JournalId {
     /// Loads the ID of the journal in a directory, or generates an ID for a new journal.
-    pub(super) fn of(dir: &Path, node: NodeId, is_new: bool) -> io::Result<Self> {
-        let path = dir.join(NAME);
+    pub(super) fn load_or_create(dir: &Path, node: NodeId, is_new: bool) -> io::Result<Self> {
+        let path = dir.join(ID_FILE);
         let mut id = [0; 16];
         let known =
             !is_new && fs::read_to_string(&path).is_ok_and(|text| hex::decode_to_slice(text.trim(), &mut id).is_ok());
@@ -61,15 +61,15 @@ pub struct Gap {
 pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Option<ShipPosition>, sqlx::Error> {
     let query = sql("SELECT segment, position, at FROM usage_shipped WHERE journal = $1").bind(journal.id);
     let read = |row: Row| {
-        let at = Position { segment: row.whole("segment")?, offset: row.whole("position")? };
-        Ok(ShipPosition { at, wall_us: row.whole("at")? })
+        let at = Position { segment: row.unsigned("segment")?, offset: row.unsigned("position")? };
+        Ok(ShipPosition { at, wall_us: row.unsigned("at")? })
     };
-    database.first(query).await?.map(read).transpose()
+    database.fetch_optional(query).await?.map(read).transpose()
 }
 
 /// Advances the position from `from` to `to`. Returns `false` if the stored position is not `from`.
 pub(super) async fn advance(
-    change: &mut Change,
+    change: &mut DbTransaction,
     journal: JournalId,
     from: Option<Position>,
     to: Position,
@@ -96,8 +96,8 @@ pub(super) async fn advance(
 }
 
 /// Records a gap. Recording the same gap again has no effect.
-pub(super) async fn note_gap(
-    change: &mut Change,
+pub(super) async fn record_gap(
+    change: &mut DbTransaction,
     journal: JournalId,
     from_wall_us: u64,
     to_wall_us: u64,
@@ -117,11 +117,11 @@ pub(super) async fn note_gap(
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn gaps(database: &Database) -> Result<Vec<Gap>, sqlx::Error> {
-    let rows = database.all(sql("SELECT node, from_at, to_at FROM usage_gaps ORDER BY from_at, node")).await?;
+    let rows = database.fetch_all(sql("SELECT node, from_at, to_at FROM usage_gaps ORDER BY from_at, node")).await?;
     let read = |row: &Row| {
-        let from_wall_us = row.whole("from_at")?;
-        let to_wall_us = row.whole("to_at")?;
-        Ok(Gap { node: row.whole("node")?, from_wall_us, to_wall_us })
+        let from_wall_us = row.unsigned("from_at")?;
+        let to_wall_us = row.unsigned("to_at")?;
+        Ok(Gap { node: row.unsigned("node")?, from_wall_us, to_wall_us })
     };
     rows.iter().map(read).collect()
 }

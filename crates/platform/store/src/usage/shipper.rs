@@ -5,10 +5,10 @@
 //! Anything older is recorded as a gap.
 
 use super::codec::Record;
-use super::decisions::{self, LooseSlots, Packer};
+use super::decisions::{self, Packer, UnmergedSlots};
 use super::journal::Journal;
 use super::position;
-use super::record::{Intent, Settled};
+use super::record::{Intent, SettledAttempt};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
 use super::ship_position;
@@ -21,10 +21,10 @@ use std::time::Duration;
 /// The maximum number of records in one transaction.
 const BATCH_MAX: usize = 4_096;
 /// The time for which records accumulate between runs, because a transaction costs more than its rows.
-const IDLE: Duration = Duration::from_millis(500);
+const SHIP_INTERVAL: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The interval between checks of the position stored in the database.
-const LOOK_US: u64 = 2_000_000;
+const CHECK_INTERVAL_US: u64 = 2_000_000;
 
 /// An error that prevents shipping. The records remain in the journal.
 #[derive(Debug, thiserror::Error)]
@@ -54,9 +54,9 @@ pub struct Shipper {
     looked_us: Option<u64>,
     /// A reader positioned at `at`, or `None` if a reader must be opened first.
     reader: Option<Reader>,
-    batch: Vec<(Intent, Settled)>,
+    batch: Vec<(Intent, SettledAttempt)>,
     decisions: Packer,
-    loose: LooseSlots,
+    loose: UnmergedSlots,
     tags: TagLimit,
 }
 
@@ -66,14 +66,14 @@ impl Shipper {
         let at = position::load(journal.writer().dir());
         let batch = Vec::new();
         let decisions = Packer::default();
-        let loose = LooseSlots::default();
+        let loose = UnmergedSlots::default();
         let tags = TagLimit::default();
         Self { journal, database, at, in_database: None, looked_us: None, reader: None, batch, decisions, loose, tags }
     }
 
     /// Starts the job that ships the journal, with a final run at shutdown.
     pub fn start(self, jobs: &Jobs) {
-        let schedule = Schedule::every(IDLE).retry(2 * IDLE, BACKOFF_MAX).with_final_run();
+        let schedule = Schedule::every(SHIP_INTERVAL).retry(2 * SHIP_INTERVAL, BACKOFF_MAX).with_final_run();
         jobs.schedule(Job::new("usage-records").uses_database(), schedule, self, |shipper| {
             Box::pin(async move {
                 shipper.ship().await.map_err(|error| format!("{error}; the records remain in the journal"))?;
@@ -88,11 +88,11 @@ impl Shipper {
     /// See [`ShipError`]. It is always safe to retry.
     pub async fn ship(&mut self) -> Result<usize, ShipError> {
         let now = boot_us();
-        if self.looked_us.is_none_or(|looked| now.saturating_sub(looked) > LOOK_US) {
-            self.look().await?;
+        if self.looked_us.is_none_or(|looked| now.saturating_sub(looked) > CHECK_INTERVAL_US) {
+            self.sync_position().await?;
             self.looked_us = Some(now);
         }
-        let shipped = self.ship_on().await;
+        let shipped = self.ship_pending().await;
         if shipped.is_err() {
             self.looked_us = None;
         } else {
@@ -102,7 +102,7 @@ impl Shipper {
     }
 
     /// Reads the position from the database and rewinds to it if necessary.
-    async fn look(&mut self) -> Result<(), ShipError> {
+    async fn sync_position(&mut self) -> Result<(), ShipError> {
         let shipped = ship_position::load(&self.database, self.journal.id()).await?;
         let stands = shipped.map(|shipped| shipped.at);
         let is_first = self.looked_us.is_none() && self.in_database.is_none();
@@ -133,7 +133,7 @@ impl Shipper {
             "usage records for this period are lost because the journal no longer contains them"
         );
         let mut change = self.database.begin().await?;
-        ship_position::note_gap(&mut change, self.journal.id(), from_wall_us, to_wall_us).await?;
+        ship_position::record_gap(&mut change, self.journal.id(), from_wall_us, to_wall_us).await?;
         if !ship_position::advance(&mut change, self.journal.id(), self.in_database, at).await? {
             return Err(ShipError::WentBack);
         }
@@ -154,7 +154,7 @@ impl Shipper {
         Ok(None)
     }
 
-    async fn ship_on(&mut self) -> Result<usize, ShipError> {
+    async fn ship_pending(&mut self) -> Result<usize, ShipError> {
         let from = self.at;
         let end = self.journal.writer().end();
         let mut shipped = 0;
@@ -164,17 +164,17 @@ impl Shipper {
             if !self.batch.is_empty() || self.decisions.count() > 0 {
                 let mut change = match self.batch.is_empty() {
                     true => self.database.begin().await?,
-                    false => rows::begin_with(&self.database, &mut self.batch).await?,
+                    false => rows::begin_and_insert(&self.database, &mut self.batch).await?,
                 };
                 let added = decisions::add_decisions(&mut change, self.journal.id().node, &self.decisions).await?;
                 if !ship_position::advance(&mut change, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::WentBack);
                 }
                 change.commit().await?;
-                self.loose.note(added, boot_us());
+                self.loose.record(added, boot_us());
                 self.in_database = Some(next);
                 #[cfg(feature = "sabotage")]
-                self.repeat().await?;
+                self.inject_duplicates().await?;
             }
             shipped += self.batch.len();
             (self.at, self.reader) = (next, reader);
@@ -197,7 +197,7 @@ impl Shipper {
         while self.batch.len().max(self.decisions.count()) < BATCH_MAX {
             match reader.next(limit)? {
                 Some((Record::Settled(mut intent, settled), _)) => {
-                    self.tags.hold(&mut intent);
+                    self.tags.enforce(&mut intent);
                     self.batch.push((intent, settled));
                 }
                 Some((Record::Decision(decision), _)) => self.decisions.add(decision),
@@ -221,16 +221,16 @@ impl Shipper {
 
     /// Injects duplicate records, as a projection that does not deduplicate by ID would.
     #[cfg(feature = "sabotage")]
-    async fn repeat(&self) -> Result<(), ShipError> {
-        if !base::faults::are_on("repeat-rows") {
+    async fn inject_duplicates(&self) -> Result<(), ShipError> {
+        if !base::faults::is_enabled("repeat-rows") {
             return Ok(());
         }
-        let again = |(intent, settled): &(Intent, Settled)| {
+        let again = |(intent, settled): &(Intent, SettledAttempt)| {
             let call = super::record::CallId { call: intent.call.call + 100, ..intent.call };
             (Intent { call, ..intent.clone() }, settled.clone())
         };
         let mut again: Vec<_> = self.batch.iter().map(again).collect();
-        let change = rows::begin_with(&self.database, &mut again).await?;
+        let change = rows::begin_and_insert(&self.database, &mut again).await?;
         Ok(change.commit().await?)
     }
 

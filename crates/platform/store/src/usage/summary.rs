@@ -5,10 +5,10 @@
 //! quarter hour.
 
 use super::days::{Days, date};
-use super::period::{Period, QUARTER_US, inside};
+use super::period::{Period, QUARTER_US, period_condition};
 use super::rollups::{self, HAS_ANY};
 use crate::db::Database;
-use crate::db::sql::{Query, Row, sql, sql_among, sql_of};
+use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
 use gateway_config::calendar::Calendar;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
@@ -24,7 +24,7 @@ const DAY_US: u64 = 86_400_000_000;
 pub(super) const IS_CALL: &str = "request_id NOT LIKE 'cor%'";
 
 /// The columns of every table of totals. The number of successful attempts is derived from them.
-pub(super) const SUMS: [&str; 11] = [
+pub(super) const TOTAL_COLUMNS: [&str; 11] = [
     "calls",
     "cut",
     "lost",
@@ -57,7 +57,7 @@ pub enum SummaryError {
 
 /// A dimension by which usage is grouped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum By {
+pub enum GroupBy {
     /// The API key.
     Key,
     /// The user.
@@ -78,7 +78,7 @@ pub enum By {
     Month,
 }
 
-impl By {
+impl GroupBy {
     /// All dimensions.
     pub const ALL: [Self; 9] = [
         Self::Key,
@@ -132,7 +132,7 @@ impl By {
     }
 
     /// Returns the SQL expression that looks up the name for the ID in the column `what`.
-    pub(super) fn name_of(self, what: &str) -> String {
+    pub(super) fn name_sql(self, what: &str) -> String {
         match self {
             Self::Key => format!("(SELECT name FROM api_keys WHERE id = {what})"),
             Self::User => format!("(SELECT name FROM users WHERE id = {what})"),
@@ -142,7 +142,7 @@ impl By {
     }
 
     /// Returns whether results are sorted by descending size instead of by time.
-    fn is_by_size(self) -> bool {
+    fn is_sorted_by_size(self) -> bool {
         !matches!(self, Self::Day | Self::Month)
     }
 }
@@ -191,7 +191,7 @@ pub struct UsageSum {
 
 impl UsageSum {
     /// Returns empty totals for the same group as `other`.
-    fn of(other: &Self) -> Self {
+    fn empty_like(other: &Self) -> Self {
         Self { of: other.of.clone(), name: other.name.clone(), ..Self::default() }
     }
 
@@ -203,7 +203,7 @@ impl UsageSum {
     /// Returns only the counts of unsent requests, if there are any.
     pub(super) fn unsent(&self) -> Option<Self> {
         let Self { rejected, unreachable, .. } = *self;
-        (rejected > 0 || unreachable > 0).then(|| Self { rejected, unreachable, ..Self::of(self) })
+        (rejected > 0 || unreachable > 0).then(|| Self { rejected, unreachable, ..Self::empty_like(self) })
     }
 
     /// Adds the numbers of another total.
@@ -235,30 +235,30 @@ impl UsageSum {
 /// See [`SummaryError`].
 pub async fn usage_sums(
     database: &Database,
-    by: By,
+    by: GroupBy,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<UsageSum>, SummaryError> {
     let mut sums: BTreeMap<String, UsageSum> = BTreeMap::new();
     let day = match by {
-        By::Day | By::Month => Days::of(database, period, calendar).await?.day("quarter"),
+        GroupBy::Day | GroupBy::Month => Days::load(database, period, calendar).await?.day("quarter"),
         _ => String::new(),
     };
     let of_totals = |period: Period| match by {
-        By::Session => of_sessions(&by.column("quarter"), "session_id", period),
-        By::Day | By::Month => of_sessions(&day, "quarter, day", period),
-        _ => of_groups(by, period),
+        GroupBy::Session => sessions_query(&by.column("quarter"), "session_id", period),
+        GroupBy::Day | GroupBy::Month => sessions_query(&day, "quarter, day", period),
+        _ => groups_query(by, period),
     };
-    let mut add = |sum: UsageSum| sums.entry(sum.of.clone()).or_insert_with(|| UsageSum::of(&sum)).add(&sum);
-    let cut = period.cut_quarters();
+    let mut add = |sum: UsageSum| sums.entry(sum.of.clone()).or_insert_with(|| UsageSum::empty_like(&sum)).add(&sum);
+    let cut = period.partial_quarters();
     let whole = of_totals(period.whole_quarters());
-    for query in [whole].into_iter().chain(cut.iter().map(|&quarter| of_rows(by, period, quarter))) {
-        for row in &database.all(query).await? {
+    for query in [whole].into_iter().chain(cut.iter().map(|&quarter| records_query(by, period, quarter))) {
+        for row in &database.fetch_all(query).await? {
             add(read(row, by, calendar)?);
         }
     }
-    for quarter in period.cut_periods() {
-        for row in &database.all(of_totals(quarter)).await? {
+    for quarter in period.partial_periods() {
+        for row in &database.fetch_all(of_totals(quarter)).await? {
             if let Some(unsent) = read(row, by, calendar)?.unsent() {
                 add(unsent);
             }
@@ -271,46 +271,46 @@ pub async fn usage_sums(
         }
     }
     let mut sums: Vec<_> = sums.into_values().collect();
-    if by.is_by_size() {
+    if by.is_sorted_by_size() {
         sums.sort_by_key(|sum| std::cmp::Reverse((sum.charged_tokens, sum.calls)));
     }
     Ok(sums)
 }
 
 /// Builds a query on the session totals, which cover all attempts and are ordered by time.
-fn of_sessions(what: &str, columns: &str, period: Period) -> Query {
-    let inside = inside("quarter");
-    let added_up = added_up(&SUMS);
-    period.bind_quarters(sql_of(format!(
+fn sessions_query(what: &str, columns: &str, period: Period) -> Query {
+    let inside = period_condition("quarter");
+    let added_up = sum_columns_sql(&TOTAL_COLUMNS);
+    period.bind_quarters(dynamic_sql(format!(
         "SELECT {what} AS what, {added_up}, NULL AS name FROM (SELECT {columns}, {added_up} FROM usage_sessions \
          WHERE quarter >= $1 - $2 AND quarter < $4 + $5 AND {inside} GROUP BY {columns}) AS s GROUP BY 1"
     )))
 }
 
-fn of_groups(by: By, period: Period) -> Query {
-    let parts = rollups::of(period);
-    let added_up = added_up(&SUMS);
+fn groups_query(by: GroupBy, period: Period) -> Query {
+    let parts = rollups::period_sql(period);
+    let added_up = sum_columns_sql(&TOTAL_COLUMNS);
     let text = format!(
         "SELECT s.*, {name} AS name FROM (SELECT {what} AS what, {added_up} FROM (SELECT group_id, {added_up} FROM ({parts}) AS parts \
          GROUP BY group_id {HAS_ANY}) AS g JOIN usage_groups ON id = group_id GROUP BY 1) AS s",
-        name = by.name_of("what"),
+        name = by.name_sql("what"),
         what = by.column("quarter"),
     );
-    period.bind_quarters(sql_of(text))
+    period.bind_quarters(dynamic_sql(text))
 }
 
 /// Builds the query that aggregates the records of one quarter hour that fall within the period.
-fn of_rows(by: By, period: Period, quarter: u64) -> Query {
+fn records_query(by: GroupBy, period: Period, quarter: u64) -> Query {
     let text = format!(
         "SELECT s.*, {name} AS name FROM (SELECT {what} AS what, {sums} \
          FROM usage_entries_classified WHERE started_at >= $7 AND started_at < $8 AND {inside} GROUP BY 1) AS s",
-        name = by.name_of("what"),
+        name = by.name_sql("what"),
         what = by.column(&format!("(started_at / {QUARTER_US})")),
-        sums = rows_added_up(),
-        inside = inside("started_at"),
+        sums = sum_records_sql(),
+        inside = period_condition("started_at"),
     );
     let from = period.earliest_us().max(quarter * QUARTER_US);
-    period.bind(sql_of(text)).bind(from).bind(period.end_us().min((quarter + 1) * QUARTER_US))
+    period.bind(dynamic_sql(text)).bind(from).bind(period.end_us().min((quarter + 1) * QUARTER_US))
 }
 
 /// Returns whether all records that were aggregated for a quarter hour still exist.
@@ -320,66 +320,67 @@ pub(super) async fn has_rows(database: &Database, quarter: u64) -> Result<bool, 
     .bind(quarter * QUARTER_US)
     .bind((quarter + 1) * QUARTER_US)
     .bind(quarter);
-    let Some(row) = database.first(query).await? else { return Ok(false) };
-    Ok(row.whole("kept")? >= row.whole("summed")?)
+    let Some(row) = database.fetch_optional(query).await? else { return Ok(false) };
+    Ok(row.unsigned("kept")? >= row.unsigned("summed")?)
 }
 
 /// Returns the SQL that adds up these columns of totals.
-pub(super) fn added_up(columns: &[&str]) -> String {
+pub(super) fn sum_columns_sql(columns: &[&str]) -> String {
     let sums = columns.iter().map(|column| format!("CAST(sum({column}) AS BIGINT) AS {column}"));
     sums.collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the SQL that computes [`SUMS`] from rows of `usage_entries_classified`.
-pub(super) fn rows_added_up() -> String {
-    let tokens = ["prompt_tokens", "completion_tokens", "charged_tokens"].map(|column| capped(column, TOKENS_MAX));
+/// Returns the SQL that computes [`TOTAL_COLUMNS`] from rows of `usage_entries_classified`.
+pub(super) fn sum_records_sql() -> String {
+    let tokens =
+        ["prompt_tokens", "completion_tokens", "charged_tokens"].map(|column| capped_sum_sql(column, TOKENS_MAX));
     format!(
         "count(CASE WHEN {IS_CALL} THEN 1 END) AS calls, count(CASE WHEN status = 'cut' THEN 1 END) AS cut, \
          count(CASE WHEN status = 'lost' THEN 1 END) AS lost, {tokens}, {cost}, count(incomplete) AS incomplete, {errors}, \
          CAST(0 AS BIGINT) AS rejected, CAST(0 AS BIGINT) AS unreachable",
         tokens = tokens.join(", "),
-        cost = capped("cost_nano_usd", COST_MAX),
-        errors = added_up(&["provider_errors"]),
+        cost = capped_sum_sql("cost_nano_usd", COST_MAX),
+        errors = sum_columns_sql(&["provider_errors"]),
     )
 }
 
 /// Returns the SQL that sums a column, capping each attempt at `most` so that a false report from an upstream cannot
 /// overflow the sum.
-pub(super) fn capped(column: &str, most: u64) -> String {
+pub(super) fn capped_sum_sql(column: &str, most: u64) -> String {
     format!(
         "CAST(coalesce(sum(CASE WHEN {column} > {most} AND {IS_CALL} THEN {most} ELSE {column} END), 0) AS BIGINT) AS {column}"
     )
 }
 
-fn read(row: &Row, by: By, calendar: &Calendar) -> Result<UsageSum, sqlx::Error> {
+fn read(row: &Row, by: GroupBy, calendar: &Calendar) -> Result<UsageSum, sqlx::Error> {
     let day = || {
-        row.whole("what").map(|what| match what {
+        row.unsigned("what").map(|what| match what {
             began_us if began_us >= DAY_US => calendar.windows(began_us).day,
             day => day,
         })
     };
     let of = match by {
-        By::Key | By::User | By::Team | By::Session => {
+        GroupBy::Key | GroupBy::User | GroupBy::Team | GroupBy::Session => {
             row.optional_bytes::<16>("what")?.map(hex::encode).unwrap_or_default()
         }
-        By::Model | By::Provider | By::Tag => row.text("what")?,
-        By::Day => date(day()?),
+        GroupBy::Model | GroupBy::Provider | GroupBy::Tag => row.text("what")?,
+        GroupBy::Day => date(day()?),
         // Strip the day from the date.
-        By::Month => date(day()?).rsplit_once('-').map(|(month, _)| month.to_owned()).unwrap_or_default(),
+        GroupBy::Month => date(day()?).rsplit_once('-').map(|(month, _)| month.to_owned()).unwrap_or_default(),
     };
     let name = match by {
-        By::Key | By::User | By::Team => row.optional_text("name")?,
+        GroupBy::Key | GroupBy::User | GroupBy::Team => row.optional_text("name")?,
         _ => None,
     };
     Ok(UsageSum { of, name, ..read_sum(row)? })
 }
 
-/// Reads the [`SUMS`] columns from a row.
+/// Reads the [`TOTAL_COLUMNS`] columns from a row.
 pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
-    let calls = row.whole("calls")?;
-    let cut = row.whole("cut")?;
-    let lost = row.whole("lost")?;
-    let provider_errors = row.whole("provider_errors")?;
+    let calls = row.unsigned("calls")?;
+    let cut = row.unsigned("cut")?;
+    let lost = row.unsigned("lost")?;
+    let provider_errors = row.unsigned("provider_errors")?;
     let interrupted = cut.saturating_add(lost);
     Ok(UsageSum {
         of: String::new(),
@@ -388,15 +389,15 @@ pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
         ok: calls.saturating_sub(interrupted).saturating_sub(provider_errors),
         cut,
         lost,
-        prompt_tokens: row.whole("prompt_tokens")?,
-        completion_tokens: row.whole("completion_tokens")?,
-        charged_tokens: row.whole("charged_tokens")?,
+        prompt_tokens: row.unsigned("prompt_tokens")?,
+        completion_tokens: row.unsigned("completion_tokens")?,
+        charged_tokens: row.unsigned("charged_tokens")?,
         cost_nano_usd: row.signed("cost_nano_usd")?,
-        incomplete: row.whole("incomplete")?,
+        incomplete: row.unsigned("incomplete")?,
         provider_errors,
         interrupted,
-        rejected: row.whole("rejected")?,
-        unreachable: row.whole("unreachable")?,
+        rejected: row.unsigned("rejected")?,
+        unreachable: row.unsigned("unreachable")?,
     })
 }
 
@@ -410,6 +411,6 @@ pub async fn last_used(database: &Database, keys: &[[u8; 16]]) -> Result<HashMap
     }
     let text = "SELECT key_id, max(last_quarter) AS last FROM usage_groups WHERE key_id IN ({}) AND last_quarter > 0 \
                 AND model NOT LIKE '% (correction of %' GROUP BY key_id";
-    let rows = database.all(sql_among(text, keys.iter().copied())).await?;
-    rows.iter().map(|row| Ok((row.bytes("key_id")?, row.whole("last")? * QUARTER_US))).collect()
+    let rows = database.fetch_all(sql_with_list(text, keys.iter().copied())).await?;
+    rows.iter().map(|row| Ok((row.bytes("key_id")?, row.unsigned("last")? * QUARTER_US))).collect()
 }

@@ -3,17 +3,17 @@
 //! Clients choose tags and each tag gets its own totals, so the number of distinct tags per key and day is limited. An
 //! attempt without a tag gets its key's tag.
 
-use super::record::{Intent, Settled};
-use crate::db::Change;
-use crate::db::sql::sql_of;
+use super::record::{Intent, SettledAttempt};
+use crate::db::DbTransaction;
+use crate::db::sql::dynamic_sql;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// The tag that replaces tags beyond the limit.
 pub(super) const OTHER: &str = "other";
-const OF_KEY_MAX: usize = 100;
+const TAGS_PER_KEY_MAX: usize = 100;
 /// The maximum number of tags across all keys, which bounds memory use to a few megabytes.
-const ALL_MAX: usize = 50_000;
+const TAGS_MAX: usize = 50_000;
 /// The maximum number of keys in one query; a power of two.
 const KEYS_MAX: usize = 1_024;
 const DAY_US: u64 = 86_400_000_000;
@@ -28,7 +28,7 @@ pub(super) struct TagLimit {
 
 impl TagLimit {
     /// Replaces the tag of an attempt with [`OTHER`] if the tag would exceed a limit.
-    pub(super) fn hold(&mut self, intent: &mut Intent) {
+    pub(super) fn enforce(&mut self, intent: &mut Intent) {
         let Some(tag) = &mut intent.tag else { return };
         let day = intent.started_wall_us / DAY_US;
         if day > self.day {
@@ -38,7 +38,7 @@ impl TagLimit {
         if of_key.contains(tag) {
             return;
         }
-        if of_key.len() >= OF_KEY_MAX || self.all >= ALL_MAX {
+        if of_key.len() >= TAGS_PER_KEY_MAX || self.all >= TAGS_MAX {
             *tag = OTHER.into();
             return;
         }
@@ -49,10 +49,13 @@ impl TagLimit {
 
 /// Assigns the key's tag to each record without a tag. Each key is looked up only once, because many records share a
 /// few keys.
-pub(super) async fn add_those_of_keys(change: &mut Change, rows: &mut [(Intent, Settled)]) -> Result<(), sqlx::Error> {
+pub(super) async fn apply_key_tags(
+    change: &mut DbTransaction,
+    rows: &mut [(Intent, SettledAttempt)],
+) -> Result<(), sqlx::Error> {
     let without = rows.iter().map(|(intent, _)| intent).filter(|intent| intent.tag.is_none());
     let keys = without.map(|intent| intent.key_id).collect();
-    let tags = of_keys(change, keys).await?;
+    let tags = load_key_tags(change, keys).await?;
     for (intent, _) in rows {
         if intent.tag.is_none() {
             intent.tag = tags.get(&intent.key_id).cloned();
@@ -62,8 +65,8 @@ pub(super) async fn add_those_of_keys(change: &mut Change, rows: &mut [(Intent, 
 }
 
 /// Returns the default tags of the keys that have one.
-pub(super) async fn of_keys(
-    change: &mut Change,
+pub(super) async fn load_key_tags(
+    change: &mut DbTransaction,
     keys: BTreeSet<[u8; 16]>,
 ) -> Result<HashMap<[u8; 16], Arc<str>>, sqlx::Error> {
     let keys: Vec<[u8; 16]> = keys.into_iter().collect();
@@ -73,12 +76,14 @@ pub(super) async fn of_keys(
         let count = keys.len().next_power_of_two();
         let places = (1..=count).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
         // A key without a tag inherits the tag of its user or its team.
-        let query = sql_of(format!(
+        let query = dynamic_sql(format!(
             "SELECT k.id, coalesce(k.tag, u.tag, t.tag) AS tag FROM api_keys AS k LEFT JOIN users AS u ON u.id = k.user_id \
              LEFT JOIN teams AS t ON t.id = coalesce(k.team_id, u.team_id) WHERE k.id IN ({places}) \
              AND coalesce(k.tag, u.tag, t.tag) IS NOT NULL"
         ));
-        for row in change.all((0..count).fold(query, |query, at| query.bind(keys[at.min(keys.len() - 1)]))).await? {
+        for row in
+            change.fetch_all((0..count).fold(query, |query, at| query.bind(keys[at.min(keys.len() - 1)]))).await?
+        {
             tags.insert(row.bytes("id")?, row.text("tag")?.into());
         }
     }
@@ -96,15 +101,15 @@ mod tests {
         let mut tagged = |number: usize, key: u8, day: u64| {
             let mut call = intent(1);
             (call.tag, call.key_id, call.started_wall_us) = (Some(number.to_string().into()), [key; 16], day * DAY_US);
-            limit.hold(&mut call);
+            limit.enforce(&mut call);
             call.tag.unwrap().to_string()
         };
-        for number in 0..OF_KEY_MAX {
+        for number in 0..TAGS_PER_KEY_MAX {
             assert_eq!(tagged(number, 1, 5), number.to_string());
         }
-        assert_eq!(tagged(OF_KEY_MAX, 1, 5), OTHER);
+        assert_eq!(tagged(TAGS_PER_KEY_MAX, 1, 5), OTHER);
         assert_eq!(tagged(7, 1, 5), "7");
-        assert_eq!(tagged(OF_KEY_MAX, 2, 5), "100");
-        assert_eq!(tagged(OF_KEY_MAX, 1, 6), "100");
+        assert_eq!(tagged(TAGS_PER_KEY_MAX, 2, 5), "100");
+        assert_eq!(tagged(TAGS_PER_KEY_MAX, 1, 6), "100");
     }
 }

@@ -36,8 +36,8 @@ pub(crate) fn intent(number: u8) -> Intent {
 }
 
 /// Returns a successful outcome that charges `charged_tokens`.
-pub(crate) fn settled(charged_tokens: u64) -> Settled {
-    Settled {
+pub(crate) fn settled(charged_tokens: u64) -> SettledAttempt {
+    SettledAttempt {
         status: Status::Ok,
         prompt_tokens: 1,
         completion_tokens: 2,
@@ -71,8 +71,8 @@ fn last_segment(dir: &Path) -> PathBuf {
 }
 
 /// Drops the journal without settling the attempts, as `kill -9` would.
-fn killed(journal: Journal, calls: Vec<Open>) {
-    calls.into_iter().for_each(Open::abandon);
+fn killed(journal: Journal, calls: Vec<OpenAttempt>) {
+    calls.into_iter().for_each(OpenAttempt::abandon);
     drop(journal);
 }
 
@@ -104,6 +104,6 @@ fn request_ids_are_ordered_and_unique_and_attempts_are_numbered() {
 }
 
 /// Writes usage records in the same way as a node.
-pub(crate) async fn write_rows(database: &crate::db::Database, calls: &[(Intent, Settled)]) {
+pub(crate) async fn write_rows(database: &crate::db::Database, calls: &[(Intent, SettledAttempt)]) {
     sums::write(database, calls).await;
 }

@@ -4,8 +4,8 @@
 //! lists the quotas and windows in which it was counted.
 
 use crate::db::Database;
-use crate::db::sql::sql_of;
-use ledger::model::{Counted, LocalClock, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, Windows};
+use crate::db::sql::dynamic_sql;
+use ledger::model::{CountedQuotas, LocalClock, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, Windows};
 use ledger::state::QuotaTotal;
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub struct Difference {
     pub rows: u64,
 }
 
-type Place = (Scope, QuotaKind, u64);
+type WindowKey = (Scope, QuotaKind, u64);
 
 /// Compares the two open windows of each quota. The following are skipped:
 ///
@@ -54,7 +54,7 @@ pub async fn compare(
         totals().iter().filter_map(|total| Some((total.scope, total.clock?))).collect();
     let mut rows = BTreeMap::new();
     for scope in [ScopeKind::Key, ScopeKind::User, ScopeKind::Team] {
-        for (window, column) in BY_DAYS {
+        for (window, column) in DAY_BASED_WINDOWS {
             sum(database, scope, (window, column), windows, &mut rows).await?;
         }
         rows.retain(|(scope, ..), _| !clocks.contains_key(scope));
@@ -64,13 +64,13 @@ pub async fn compare(
     }
     // Read the ledger last, so that the usage in every record has either been reported to the ledger or is pending.
     let is_compared = |total: &QuotaTotal| {
-        let is_of_clock = |clock: LocalClock| clock.next(total.kind, total.window - 1) >= clock.since;
-        !total.kind.is_total() && !total.scope.is_of_models() && total.clock.is_none_or(is_of_clock)
+        let is_of_clock = |clock: LocalClock| clock.next_window_start(total.kind, total.window - 1) >= clock.since;
+        !total.kind.is_total() && !total.scope.is_per_model() && total.clock.is_none_or(is_of_clock)
     };
     Ok(differences(rows, totals().into_iter().filter(is_compared).collect()))
 }
 
-fn differences(mut rows: BTreeMap<Place, u64>, totals: Vec<QuotaTotal>) -> ComparisonResult {
+fn differences(mut rows: BTreeMap<WindowKey, u64>, totals: Vec<QuotaTotal>) -> ComparisonResult {
     let mut compared = ComparisonResult::default();
     for QuotaTotal { scope, kind, window, used, pending, clock: _ } in totals {
         compared.windows += 1;
@@ -92,7 +92,7 @@ fn differences(mut rows: BTreeMap<Place, u64>, totals: Vec<QuotaTotal>) -> Compa
 }
 
 /// The windows that are based on the cluster's days, each with the SQL expression for a record's window number.
-const BY_DAYS: [(QuotaWindow, &str); 3] =
+const DAY_BASED_WINDOWS: [(QuotaWindow, &str); 3] =
     [(QuotaWindow::Day, "day"), (QuotaWindow::Week, "(day + 3) / 7"), (QuotaWindow::Month, "month")];
 
 /// Sums the records by window for one type of scope, for every quota unit.
@@ -101,27 +101,27 @@ async fn sum(
     of: ScopeKind,
     (window, column): (QuotaWindow, &str),
     windows: Windows,
-    sums: &mut BTreeMap<Place, u64>,
+    sums: &mut BTreeMap<WindowKey, u64>,
 ) -> Result<(), sqlx::Error> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| kind.window() == window).collect();
-    let now = windows.of(kinds[0]);
+    let now = windows.get(kinds[0]);
     // The table is indexed only by day and by month.
     let (by, first, last) = match window {
         QuotaWindow::Month => ("month", now.saturating_sub(1), now),
         QuotaWindow::Week => ("day", windows.day.saturating_sub(13), windows.day),
         _ => ("day", now.saturating_sub(1), now),
     };
-    let id = id_of(of);
+    let id = id_column(of);
     let text = format!(
         "SELECT {id} AS id, {column} AS number, {} FROM usage_entries \
          WHERE counted > 0 AND {by} >= $1 AND {by} <= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
         amounts(of, &kinds)
     );
-    for row in database.all(sql_of(text).bind(first).bind(last)).await? {
+    for row in database.fetch_all(dynamic_sql(text).bind(first).bind(last)).await? {
         let scope = Scope { kind: of, id: row.bytes("id")? };
-        let number = row.whole("number")?;
+        let number = row.unsigned("number")?;
         for kind in kinds.iter().filter(|_| number + 1 >= now) {
-            *sums.entry((scope, *kind, number)).or_default() += row.whole(&name_of(*kind))?;
+            *sums.entry((scope, *kind, number)).or_default() += row.unsigned(&column_alias(*kind))?;
         }
     }
     Ok(())
@@ -134,12 +134,12 @@ async fn sum_quarters(
     of: ScopeKind,
     windows: Windows,
     clocks: &BTreeMap<Scope, LocalClock>,
-    sums: &mut BTreeMap<Place, u64>,
+    sums: &mut BTreeMap<WindowKey, u64>,
 ) -> Result<(), sqlx::Error> {
     let has_clocks = clocks.keys().any(|scope| scope.kind == of);
-    let quarters = if has_clocks { QUARTERS_OF_TWO_MONTHS } else { QUARTERS_OF_TWO_HOURS };
+    let quarters = if has_clocks { QUARTERS_IN_TWO_MONTHS } else { QUARTERS_IN_TWO_HOURS };
     let first = windows.quarter.saturating_sub(quarters);
-    let id = id_of(of);
+    let id = id_column(of);
     let text = format!(
         "SELECT {id} AS id, quarter, {} FROM usage_entries \
          WHERE started_at >= $1 AND counted > 0 AND quarter >= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
@@ -147,31 +147,32 @@ async fn sum_quarters(
     );
     // By the ledger's clocks, an attempt is counted soon after it starts.
     let began_us = first.saturating_sub(4) * 900_000_000;
-    for row in database.all(sql_of(text).bind(began_us).bind(first.max(1))).await? {
+    for row in database.fetch_all(dynamic_sql(text).bind(began_us).bind(first.max(1))).await? {
         let scope = Scope { kind: of, id: row.bytes("id")? };
-        let quarter = row.whole("quarter")?;
+        let quarter = row.unsigned("quarter")?;
         let clock = clocks.get(&scope);
         let at = |quarter| {
             let windows = Windows { quarter, ..Windows::default() };
-            clock.map_or(windows, |clock| windows.at(clock.ahead))
+            clock.map_or(windows, |clock| windows.with_offset(clock.ahead))
         };
         let then = at(quarter);
         let now = at(windows.quarter);
         for kind in QuotaKind::ALL.into_iter().filter(|kind| !kind.is_total()) {
             let is_counted = clock.is_some() || kind.window() == QuotaWindow::Hour;
-            let is_of_clock = clock.is_none_or(|clock| clock.next(kind, then.of(kind) - 1) >= clock.since);
-            if is_counted && is_of_clock && then.of(kind) + 1 >= now.of(kind) {
-                *sums.entry((scope, kind, then.of(kind))).or_default() += row.whole(&name_of(kind))?;
+            let is_of_clock =
+                clock.is_none_or(|clock| clock.next_window_start(kind, then.get(kind) - 1) >= clock.since);
+            if is_counted && is_of_clock && then.get(kind) + 1 >= now.get(kind) {
+                *sums.entry((scope, kind, then.get(kind))).or_default() += row.unsigned(&column_alias(kind))?;
             }
         }
     }
     Ok(())
 }
 
-const QUARTERS_OF_TWO_HOURS: u64 = 8;
-const QUARTERS_OF_TWO_MONTHS: u64 = 62 * 96;
+const QUARTERS_IN_TWO_HOURS: u64 = 8;
+const QUARTERS_IN_TWO_MONTHS: u64 = 62 * 96;
 
-fn id_of(of: ScopeKind) -> &'static str {
+fn id_column(of: ScopeKind) -> &'static str {
     match of {
         ScopeKind::Key => "key_id",
         ScopeKind::User => "user_id",
@@ -180,7 +181,7 @@ fn id_of(of: ScopeKind) -> &'static str {
     }
 }
 
-fn name_of(kind: QuotaKind) -> String {
+fn column_alias(kind: QuotaKind) -> String {
     format!("quota_{}", kind.number())
 }
 
@@ -192,8 +193,8 @@ fn amounts(of: ScopeKind, kinds: &[QuotaKind]) -> String {
             QuotaUnit::Money => "cost_nano_usd",
             QuotaUnit::Requests => "1",
         };
-        let bit = Counted::bit(of, kind);
-        let name = name_of(kind);
+        let bit = CountedQuotas::bit(of, kind);
+        let name = column_alias(kind);
         format!("CAST(coalesce(sum(CASE WHEN counted & {bit} > 0 THEN {amount} END), 0) AS BIGINT) AS {name}")
     });
     sums.collect::<Vec<_>>().join(", ")

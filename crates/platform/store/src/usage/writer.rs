@@ -3,7 +3,7 @@
 //! An append is one `write(2)`, after which killing the process loses nothing. A power failure may lose the writes of
 //! the last sync interval. The ledger then charges everything outstanding in full.
 
-use super::codec::{self, Write};
+use super::codec::{self, RecordRef};
 use super::decisions::Decision;
 use super::journal::JournalOptions;
 use super::segment::{self, JournalError, Position};
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The time for which a segment is kept after its last record, so that a restarted node can still send unreported
 /// outcomes to the ledger.
-const KEEP_US: u64 = 60_000_000;
+const RETENTION_US: u64 = 60_000_000;
 
 pub(super) struct Writer {
     dir: PathBuf,
@@ -69,7 +69,7 @@ impl Writer {
         let mut segments: BTreeMap<_, _> = old.collect();
         let number = segments.last_key_value().map_or(1, |(last, _)| last + 1);
         let mut buffer = Vec::with_capacity(1024);
-        let (file, length) = begin(dir, number, boot_id, &mut buffer)
+        let (file, length) = create_segment(dir, number, boot_id, &mut buffer)
             .map_err(|source| JournalError::io(&segment::path(dir, number), source))?;
         segments.insert(number, Segment { open: 0, last_boot_us: now, bytes: 0 });
         let at = Position { segment: number, offset: length };
@@ -92,7 +92,7 @@ impl Writer {
     }
 
     /// Writes an intent and returns the number of its segment.
-    pub(super) fn begin_call(&self, write: Write<'_>) -> io::Result<u64> {
+    pub(super) fn start_call(&self, write: RecordRef<'_>) -> io::Result<u64> {
         let mut state = self.state.lock();
         self.append(&mut state, write, None)?;
         let segment = state.at.segment;
@@ -101,7 +101,7 @@ impl Writer {
     }
 
     /// Writes the outcome and the decision of an attempt whose intent is in `segment`.
-    pub(super) fn end_call(&self, write: Write<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
+    pub(super) fn end_call(&self, write: RecordRef<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         self.append(&mut state, write, decision)?;
         state.count(segment, -1);
@@ -109,18 +109,18 @@ impl Writer {
     }
 
     /// Writes a record that neither opens nor closes an attempt.
-    pub(super) fn note(&self, write: Write<'_>) -> io::Result<()> {
+    pub(super) fn write_record(&self, write: RecordRef<'_>) -> io::Result<()> {
         self.append(&mut self.state.lock(), write, None)
     }
 
-    fn append(&self, state: &mut State, write: Write<'_>, decision: Option<&Decision>) -> io::Result<()> {
+    fn append(&self, state: &mut State, write: RecordRef<'_>, decision: Option<&Decision>) -> io::Result<()> {
         if state.failed {
             return Err(io::Error::other("the usage journal is unavailable after an earlier failure"));
         }
         let encode = |state: &mut State| {
             codec::encode(&mut state.buffer, write, state.synced);
             if let Some(decision) = decision {
-                codec::append(&mut state.buffer, Write::Decision(decision), state.synced);
+                codec::append(&mut state.buffer, RecordRef::Decision(decision), state.synced);
             }
         };
         encode(state);
@@ -146,7 +146,7 @@ impl Writer {
     fn rotate(&self, state: &mut State) -> io::Result<()> {
         state.file.sync_data().inspect_err(|_| state.failed = true)?;
         let number = state.at.segment + 1;
-        let (file, length) = begin(&self.dir, number, &self.boot_id, &mut state.buffer)?;
+        let (file, length) = create_segment(&self.dir, number, &self.boot_id, &mut state.buffer)?;
         let now = boot_us();
         if let Some(full) = state.segments.get_mut(&state.at.segment) {
             (full.last_boot_us, full.bytes) = (now, state.at.offset);
@@ -200,7 +200,7 @@ impl Writer {
         let mut kept: u64 = state.segments.values().map(|segment| segment.bytes).sum();
         let mut removed = 0;
         while let Some((&number, &first)) = state.segments.first_key_value() {
-            let old = now.saturating_sub(first.last_boot_us) > KEEP_US;
+            let old = now.saturating_sub(first.last_boot_us) > RETENTION_US;
             let open = state.segments.values().take(2).any(|segment| segment.open > 0);
             if number >= shipped.segment.min(state.at.segment) || open || !old || kept - first.bytes < self.keep_bytes {
                 break;
@@ -231,7 +231,7 @@ impl Writer {
 
     /// Returns the length of the current segment that is known to be on disk.
     #[cfg(test)]
-    pub(super) fn synced(&self) -> u64 {
+    pub(super) fn synced_len(&self) -> u64 {
         self.state.lock().synced
     }
 }
@@ -245,10 +245,10 @@ impl State {
 }
 
 /// Creates a segment with its header and syncs it to disk.
-fn begin(dir: &Path, segment: u64, boot_id: &str, buffer: &mut Vec<u8>) -> io::Result<(Arc<File>, u64)> {
+fn create_segment(dir: &Path, segment: u64, boot_id: &str, buffer: &mut Vec<u8>) -> io::Result<(Arc<File>, u64)> {
     let path = segment::path(dir, segment);
     let file = OpenOptions::new().create_new(true).append(true).open(&path)?;
-    codec::encode(buffer, Write::Header { segment, boot_id }, 0);
+    codec::encode(buffer, RecordRef::Header { segment, boot_id }, 0);
     let written = (&file).write_all(buffer).and_then(|()| file.sync_all()).and_then(|()| segment::sync_dir(dir));
     // Remove the file so that creation can be retried, because a full disk may have space later.
     written.inspect_err(|_| drop(std::fs::remove_file(&path)))?;

@@ -44,14 +44,15 @@ impl Disk {
 
     pub(super) async fn files(&self) -> io::Result<Vec<Id>> {
         let root = self.0.clone();
-        blocking(move || names(&root, parse_id)).await
+        blocking(move || parse_entry_names(&root, parse_id)).await
     }
 
     pub(super) async fn listing(&self) -> io::Result<Listing> {
         let root = self.0.clone();
         blocking(move || {
-            let pieces = |file: Id| Ok((file, names(&root.join(hex::encode(file)), |name| name.parse().ok())?));
-            names::<_, Vec<_>>(&root, parse_id)?.into_iter().map(pieces).collect()
+            let pieces =
+                |file: Id| Ok((file, parse_entry_names(&root.join(hex::encode(file)), |name| name.parse().ok())?));
+            parse_entry_names::<_, Vec<_>>(&root, parse_id)?.into_iter().map(pieces).collect()
         })
         .await
     }
@@ -62,7 +63,10 @@ impl Disk {
 }
 
 /// Parses the names of the entries in a directory. A missing directory is treated as empty.
-fn names<T, C: FromIterator<T> + Default>(folder: &Path, read: impl Fn(&str) -> Option<T>) -> io::Result<C> {
+fn parse_entry_names<T, C: FromIterator<T> + Default>(
+    folder: &Path,
+    read: impl Fn(&str) -> Option<T>,
+) -> io::Result<C> {
     match fs::read_dir(folder) {
         Ok(entries) => Ok(entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?)).collect()),
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(C::default()),

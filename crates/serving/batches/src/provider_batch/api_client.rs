@@ -2,12 +2,12 @@
 //!
 //! The sources are the same as for the gateway's own batch routes, which use the same formats.
 
-use crate::results::in_one_line;
-use crate::work::Work;
+use crate::results::strip_newlines;
+use crate::work::BatchWork;
 use bytes::Bytes;
-use engine::error::short;
+use engine::error::truncate_input;
 use engine::routing::Target;
-use engine::upstream::{Answer, Client};
+use engine::upstream::{Client, UpstreamResponse};
 use gateway_config::Dialect;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
@@ -20,34 +20,34 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout for an upload, and the idle timeout for a download.
-const WITHIN: Duration = Duration::from_secs(300);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The maximum size of a response other than a file download.
-const ANSWER_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 const JSON: &str = "application/json";
 
 /// The provider's responses by line number. Lines that the provider failed or skipped are absent.
-pub(super) type Answers = HashMap<u64, (StatusCode, Bytes)>;
+pub(super) type LineResponses = HashMap<u64, (StatusCode, Bytes)>;
 
 /// The status of a batch at the provider.
-pub(super) enum Standing {
+pub(super) enum ProviderBatchStatus {
     Running,
-    Ended(Answers),
+    Ended(LineResponses),
     /// No line has run. The value is the reason.
     Failed(String),
 }
 
 /// A client for the batch API of one target.
-pub(super) struct Remote<'a> {
+pub(super) struct BatchApiClient<'a> {
     client: &'a Client,
     target: &'a Target,
     /// The client's `anthropic-beta` header, which Anthropic's beta features require.
     beta: Option<&'a HeaderValue>,
 }
 
-impl<'a> Remote<'a> {
-    pub(super) fn of(work: &'a Work, target: &'a Target) -> Self {
+impl<'a> BatchApiClient<'a> {
+    pub(super) fn new(work: &'a BatchWork, target: &'a Target) -> Self {
         Self { client: &work.shared.app.client, target, beta: work.headers.get("anthropic-beta") }
     }
 
@@ -63,7 +63,7 @@ impl<'a> Remote<'a> {
     pub(super) async fn create(&self, path: &str, lines: &[(u64, Bytes)]) -> Result<String, String> {
         let written = |member: &str, between: &[u8]| {
             let line = |(number, body): &(u64, Bytes)| {
-                [format!(r#"{{"custom_id":"{number}",{member}:"#).as_bytes(), &in_one_line(body), b"}"].concat()
+                [format!(r#"{{"custom_id":"{number}",{member}:"#).as_bytes(), &strip_newlines(body), b"}"].concat()
             };
             lines.iter().map(line).collect::<Vec<_>>().join(between)
         };
@@ -74,16 +74,16 @@ impl<'a> Remote<'a> {
             let file = self.upload(&written(&format!(r#""method":"POST","url":"{endpoint}","body""#), b"\n")).await?;
             json!({ "input_file_id": file, "endpoint": endpoint, "completion_window": "24h" }).to_string().into_bytes()
         };
-        id_in(&read(self.send(Method::POST, &self.path(""), Some((JSON, body))).await?).await?["id"])
+        extract_id(&read_json(self.send(Method::POST, &self.path(""), Some((JSON, body))).await?).await?["id"])
     }
 
     async fn upload(&self, lines: &[u8]) -> Result<String, String> {
         // The boundary cannot occur in the data, because no line of JSON starts with it.
-        const BEFORE: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
+        const FORM_PREFIX: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
             Content-Disposition: form-data; name=\"file\"; filename=\"lines.jsonl\"\r\nContent-Type: application/octet-stream\r\n\r\n";
-        let form = [BEFORE.as_bytes(), lines, b"\n\r\n--lines--\r\n"].concat();
-        id_in(
-            &read(self.send(Method::POST, "/files", Some(("multipart/form-data; boundary=lines", form))).await?)
+        let form = [FORM_PREFIX.as_bytes(), lines, b"\n\r\n--lines--\r\n"].concat();
+        extract_id(
+            &read_json(self.send(Method::POST, "/files", Some(("multipart/form-data; boundary=lines", form))).await?)
                 .await?["id"],
         )
     }
@@ -96,39 +96,42 @@ impl<'a> Remote<'a> {
             .is_ok_and(|answer| !answer.status().is_server_error() && answer.status() != StatusCode::TOO_MANY_REQUESTS)
     }
 
-    pub(super) async fn standing(&self, id: &str) -> Result<Standing, String> {
+    pub(super) async fn fetch_status(&self, id: &str) -> Result<ProviderBatchStatus, String> {
         let answer = self.send(Method::GET, &self.path(&format!("/{id}")), None).await?;
         if answer.status() == StatusCode::NOT_FOUND {
-            return Ok(Standing::Failed("the provider no longer has the batch".to_owned()));
+            return Ok(ProviderBatchStatus::Failed("the provider no longer has the batch".to_owned()));
         }
-        let batch = read(answer).await?;
+        let batch = read_json(answer).await?;
         let files = match batch[if self.is_anthropic() { "processing_status" } else { "status" }].as_str() {
             Some("failed") => {
-                return Ok(Standing::Failed(short(batch["errors"]["data"][0]["message"].as_str().unwrap_or("failed"))));
+                return Ok(ProviderBatchStatus::Failed(truncate_input(
+                    batch["errors"]["data"][0]["message"].as_str().unwrap_or("failed"),
+                )));
             }
             Some("ended") => vec![self.path(&format!("/{id}/results"))],
             Some("completed" | "expired" | "cancelled") => {
-                let ids = ["output_file_id", "error_file_id"].into_iter().filter_map(|file| id_in(&batch[file]).ok());
+                let ids =
+                    ["output_file_id", "error_file_id"].into_iter().filter_map(|file| extract_id(&batch[file]).ok());
                 ids.map(|file| format!("/files/{file}/content")).collect()
             }
-            _ => return Ok(Standing::Running),
+            _ => return Ok(ProviderBatchStatus::Running),
         };
-        let mut answers = Answers::new();
+        let mut answers = LineResponses::new();
         for file in files {
             self.download(&file, &mut answers).await?;
         }
-        Ok(Standing::Ended(answers))
+        Ok(ProviderBatchStatus::Ended(answers))
     }
 
-    async fn download(&self, path: &str, answers: &mut Answers) -> Result<(), String> {
+    async fn download(&self, path: &str, answers: &mut LineResponses) -> Result<(), String> {
         let answer = self.send(Method::GET, path, None).await?;
         if !answer.status().is_success() {
-            return read(answer).await.map(drop);
+            return read_json(answer).await.map(drop);
         }
         let mut body = answer.into_body();
         let mut line = Vec::new();
         while let Some(frame) =
-            timeout(WITHIN, body.frame()).await.map_err(|_| "the download of the results timed out")?
+            timeout(TRANSFER_TIMEOUT, body.frame()).await.map_err(|_| "the download of the results timed out")?
         {
             let data =
                 frame.map_err(|_| "the download of the results was interrupted")?.into_data().unwrap_or_default();
@@ -137,47 +140,52 @@ impl<'a> Remote<'a> {
                     line.extend_from_slice(part);
                 }
                 if part.ends_with(b"\n") {
-                    answers.extend(answer_in(&std::mem::take(&mut line)));
+                    answers.extend(parse_result_line(&std::mem::take(&mut line)));
                 }
             }
         }
-        answers.extend(answer_in(&line));
+        answers.extend(parse_result_line(&line));
         Ok(())
     }
 
-    async fn send(&self, method: Method, path: &str, body: Option<(&'static str, Vec<u8>)>) -> Result<Answer, String> {
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<(&'static str, Vec<u8>)>,
+    ) -> Result<UpstreamResponse, String> {
         let mut headers = HeaderMap::new();
         headers.extend(body.as_ref().map(|(kind, _)| (CONTENT_TYPE, HeaderValue::from_static(kind))));
         if let Some(beta) = self.beta.filter(|_| self.is_anthropic()) {
             headers.insert("anthropic-beta", beta.clone());
         }
         let asked =
-            self.client.ask_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
-        timeout(WITHIN, asked).await.map_err(|_| "the request timed out".to_owned())?
+            self.client.call_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
+        timeout(TRANSFER_TIMEOUT, asked).await.map_err(|_| "the request timed out".to_owned())?
     }
 }
 
-async fn read(answer: Answer) -> Result<Value, String> {
+async fn read_json(answer: UpstreamResponse) -> Result<Value, String> {
     let status = answer.status();
-    let body = timeout(WITHIN, Limited::new(answer.into_body(), ANSWER_MAX).collect()).await;
+    let body = timeout(TRANSFER_TIMEOUT, Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect()).await;
     let body = body.ok().and_then(Result::ok).ok_or("the response was interrupted")?.to_bytes();
     let said: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(said);
     }
-    let message = said["error"]["message"].as_str().map(|message| format!(": {}", short(message)));
+    let message = said["error"]["message"].as_str().map(|message| format!(": {}", truncate_input(message)));
     Err(format!("HTTP status {}{}", status.as_u16(), message.unwrap_or_default()))
 }
 
 /// Extracts an ID from a JSON value, and checks that the ID is safe to use in a URL path.
-fn id_in(said: &Value) -> Result<String, String> {
+fn extract_id(said: &Value) -> Result<String, String> {
     let is_plain =
         |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     said.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "the response contains no ID".to_owned())
 }
 
 /// Parses a result line. Returns the line number and the response if the request succeeded or was rejected as invalid.
-fn answer_in(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
+fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
     #[derive(Deserialize)]
     struct Line<'a> {
         custom_id: String,
@@ -226,7 +234,7 @@ mod tests {
             (r#""result":{"type":"errored","error":{"type":"error","error":{"type":"overloaded_error"}}}"#, None),
             (r#""result":{"type":"canceled"}"#, None),
         ] {
-            let found = answer_in(format!(r#"{{"id":"x","custom_id":"7",{rest}}}"#).as_bytes());
+            let found = parse_result_line(format!(r#"{{"id":"x","custom_id":"7",{rest}}}"#).as_bytes());
             let found = found.as_ref().map(|(number, (status, body))| (*number, status.as_u16(), &body[..]));
             assert_eq!(found, expected.map(|(status, body)| (7, status, body.as_bytes())), "{rest}");
         }

@@ -3,8 +3,8 @@
 //! The checks read this node's copy of the ledger. Batch lines still go through the same admission as any other
 //! request.
 
-use super::{Admission, Refusal, Session, Shortfall};
-use crate::session_names::NamedSession;
+use super::{Admission, Rejection, Session, Shortfall};
+use crate::session_names::RequestedSession;
 use ledger::entry::{Op, ProviderReport};
 use ledger::model::{QuotaKind, QuotaUnit, QuotaWindow, Scope, TenantLimits};
 use ledger::state::State;
@@ -14,13 +14,13 @@ use store::batches::Batch;
 use store::identity::{Caller, SessionTerms};
 
 /// Batch lines leave `1 / FREE_PART` of a caller's concurrency limit free.
-const FREE_PART: u64 = 4;
+const HEADROOM_DIVISOR: u64 = 4;
 
 /// The suffix that is appended to a model's name to form the name of its batch service pool.
-const OF_SERVICE: &str = "@batch-service";
+const SERVICE_POOL_SUFFIX: &str = "@batch-service";
 
 /// The maximum request duration that the ledger assumes for a pool that sends no upstream requests.
-const NO_CALL_US: u64 = 60_000_000;
+const SERVICE_REQUEST_US_MAX: u64 = 60_000_000;
 
 impl Admission {
     /// Returns the name of the pool in which batch lines reserve budget while a provider's batch service processes
@@ -28,48 +28,48 @@ impl Admission {
     ///
     /// The pool has no limits because these lines use none of the model's capacity.
     pub fn service_pool(model: &str) -> Arc<str> {
-        format!("{model}{OF_SERVICE}").into()
+        format!("{model}{SERVICE_POOL_SUFFIX}").into()
     }
 
     /// Returns whether `label` is the name of a batch service pool.
     pub fn is_service_pool(label: &str) -> bool {
-        label.ends_with(OF_SERVICE)
+        label.ends_with(SERVICE_POOL_SUFFIX)
     }
 
     /// Creates the model's batch service pool in the ledger if it is missing. Lines for the pool are temporarily
     /// rejected until it exists.
     pub async fn open_service_pool(&self, model: &str) {
         let pool = Self::service_pool(model);
-        let Some(shared) = self.shared.as_ref().filter(|_| !self.knows(&pool)) else { return };
+        let Some(shared) = self.shared.as_ref().filter(|_| !self.has_pool(&pool)) else { return };
         let Some(leader) = shared.leader() else { return };
-        let op = Op::HearProvider { pool, request_us_max: NO_CALL_US, report: ProviderReport::default() };
+        let op = Op::HearProvider { pool, request_us_max: SERVICE_REQUEST_US_MAX, report: ProviderReport::default() };
         if leader.propose(vec![op]).await.is_ok() {
-            shared.learn_pools();
+            shared.reload_pools();
         }
     }
 
     /// Finds or starts the session of a batch.
     ///
     /// # Errors
-    /// Returns the same errors as [`Self::session`]. Also returns [`Refusal::SessionEnded`] if the API key cannot start
+    /// Returns the same errors as [`Self::resolve_session`]. Also returns [`Rejection::SessionEnded`] if the API key cannot start
     /// another session today.
-    pub async fn session_of_batch(&self, caller: &Caller, batch: &Batch) -> Result<Option<Session>, Refusal> {
+    pub async fn batch_session(&self, caller: &Caller, batch: &Batch) -> Result<Option<Session>, Rejection> {
         let terms = &batch.terms;
         let name = batch.name();
-        let named = NamedSession {
+        let named = RequestedSession {
             name: Some(name.as_str().into()),
             parent: terms.parent_session.as_deref().map(Arc::from),
             cost_nano_usd: terms.budget_nano_usd,
             tokens: terms.tokens,
         };
-        let terms = caller.session.unwrap_or_else(|| SessionTerms::of_batch(caller.versions));
-        let session = self.session(caller.key_id, terms, &named).await?;
+        let terms = caller.session.unwrap_or_else(|| SessionTerms::for_batch(caller.versions));
+        let session = self.resolve_session(caller.key_id, terms, &named).await?;
         let own = Scope::session(caller.key_id, super::sessions::hash(&name));
         if session.as_ref().is_some_and(|session| session.tenants.first().is_none_or(|first| first.scope != own)) {
             let why = "cannot start because this API key has reached its daily limit on sessions and batches. Try \
                 again tomorrow, or ask an administrator to raise `sessions_per_day`."
                 .to_owned();
-            return Err(Refusal::SessionEnded { name: name.into(), why });
+            return Err(Rejection::SessionEnded { name: name.into(), why });
         }
         Ok(session)
     }
@@ -78,14 +78,14 @@ impl Admission {
     ///
     /// Tenant limits reject requests instead of queueing them. Batch lines therefore leave half of each burst, a
     /// quarter of the concurrency limit and half of each remaining quota.
-    pub fn leaves_room(&self, tenants: &[TenantLimits]) -> bool {
+    pub fn has_headroom(&self, tenants: &[TenantLimits]) -> bool {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return true };
         let now = leader.stamp();
         let has_room = |state: &State, limits: &TenantLimits| {
             let Some(view) = state.tenant_view(limits.scope, now) else { return true };
             let mut buckets = [view.requests, view.tokens, view.input_tokens, view.output_tokens].into_iter().flatten();
-            let for_lines = |most: u64| (most - most.div_ceil(FREE_PART)).max(1);
-            let mut quotas = hard(limits).filter_map(|(kind, _)| state.quota_room(limits, kind));
+            let for_lines = |most: u64| (most - most.div_ceil(HEADROOM_DIVISOR)).max(1);
+            let mut quotas = hard_quotas(limits).filter_map(|(kind, _)| state.quota_headroom(limits, kind));
             buckets
                 .all(|bucket| bucket.level + bucket.outstanding >= (bucket.limit.burst / 2 + 1).min(bucket.limit.burst))
                 && limits.concurrent.is_none_or(|most| view.permits < for_lines(most))
@@ -96,18 +96,19 @@ impl Admission {
 
     /// Returns the tightest of the tenants' budgets and the amount that it allows within `time`, including resets.
     /// Returns `None` if there is no budget.
-    pub fn money_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
+    pub fn budget_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
         let of_budget = |limits: &TenantLimits, kind: QuotaKind, most: u64| {
-            let room = self.quota_room(limits, kind)?;
-            let anew_in = match self.spent(limits.scope, kind, room.renewed, Shortfall { left: 0, needed: 0 }) {
-                Refusal::Tenant { retry_after, .. } => Some(retry_after),
+            let room = self.quota_headroom(limits, kind)?;
+            let anew_in = match self.quota_rejection(limits.scope, kind, room.renewed, Shortfall { left: 0, needed: 0 })
+            {
+                Rejection::Tenant { retry_after, .. } => Some(retry_after),
                 _ => None,
             };
-            let windows = anew_in.map_or(0, |anew_in| renewals(kind.window(), anew_in, time));
+            let windows = anew_in.map_or(0, |anew_in| count_resets(kind.window(), anew_in, time));
             Some((limits.scope, room.unused.saturating_add(most.saturating_mul(windows))))
         };
         let budgets = tenants.iter().flat_map(|limits| {
-            let of_money = hard(limits).filter(|(kind, _)| kind.unit() == QuotaUnit::Money);
+            let of_money = hard_quotas(limits).filter(|(kind, _)| kind.unit() == QuotaUnit::Money);
             of_money.filter_map(move |(kind, most)| of_budget(limits, kind, most))
         });
         budgets.min_by_key(|(_, money)| *money)
@@ -115,12 +116,12 @@ impl Admission {
 }
 
 /// Returns the hard quotas, which reject requests, together with their limits.
-fn hard(limits: &TenantLimits) -> impl Iterator<Item = (QuotaKind, u64)> + '_ {
+fn hard_quotas(limits: &TenantLimits) -> impl Iterator<Item = (QuotaKind, u64)> + '_ {
     limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, limit)| (kind, limit.most))
 }
 
 /// Returns the number of times that a quota window resets within `time`, if the first reset is after `first_in`.
-fn renewals(window: QuotaWindow, first_in: Duration, time: Duration) -> u64 {
+fn count_resets(window: QuotaWindow, first_in: Duration, time: Duration) -> u64 {
     let hours = match window {
         QuotaWindow::Hour => 1,
         QuotaWindow::Day => 24,
@@ -138,7 +139,7 @@ mod tests {
     #[test]
     fn budgets_that_reset_within_the_window_count() {
         let hours = |hours: u64| Duration::from_secs(hours * 3_600);
-        let within_a_day = |window, first_in| renewals(window, hours(first_in), hours(24));
+        let within_a_day = |window, first_in| count_resets(window, hours(first_in), hours(24));
         assert_eq!([within_a_day(QuotaWindow::Hour, 1), within_a_day(QuotaWindow::Day, 5)], [24, 1]);
         assert_eq!([within_a_day(QuotaWindow::Month, 23), within_a_day(QuotaWindow::Month, 25)], [1, 0]);
         assert_eq!(within_a_day(QuotaWindow::Total, 24), 0);

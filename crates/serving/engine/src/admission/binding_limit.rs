@@ -2,74 +2,75 @@
 //!
 //! The lookups read this node's copy of the ledger and do not affect admission.
 
-use super::{Admission, LimitOwner, Refusal};
+use super::{Admission, LimitOwner, Rejection};
 use ledger::model::{Dimension, Scope, TenantLimits};
 use std::sync::Arc;
-use store::usage::decisions::{LimitMet, LimitOf, Refused};
+use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, RejectionDetails};
 
 impl Admission {
     /// Returns the limit that requests are waiting for in the first of `pools` that has such a limit. `pools` contains
     /// the model's pool and the target's pool.
-    pub fn limit_of_pools(&self, pools: &[Arc<str>], dimension: Option<Dimension>) -> Option<LimitMet> {
+    pub fn binding_pool_limit(&self, pools: &[Arc<str>], dimension: Option<Dimension>) -> Option<ReachedLimit> {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();
-        let known = |name: &Arc<str>| LimitMet::of_pool(&leader.with_state(|state| state.pool(name, now))?, dimension);
-        let unknown = || Some(LimitMet::unknown(LimitOf::Pool(pools.first()?.clone()), dimension?));
+        let known =
+            |name: &Arc<str>| ReachedLimit::for_pool(&leader.with_state(|state| state.pool(name, now))?, dimension);
+        let unknown = || Some(ReachedLimit::unknown(ReachedLimitOwner::Pool(pools.first()?.clone()), dimension?));
         pools.iter().find_map(known).or_else(unknown)
     }
 
     /// Returns the limit that caused a rejection, and how much of it was used or reserved. `tenants` contains the
     /// caller's limits.
-    pub fn limit_behind(
+    pub fn limit_for_rejection(
         &self,
-        refusal: &Refusal,
+        refusal: &Rejection,
         pools: &[Arc<str>],
         tenants: &[TenantLimits],
-    ) -> Option<(LimitMet, Refused)> {
+    ) -> Option<(ReachedLimit, RejectionDetails)> {
         match *refusal {
-            Refusal::QueueFull { dimension, .. }
-            | Refusal::QueueTimeout { dimension, .. }
-            | Refusal::NeverFits { dimension, of: LimitOwner::Model, .. } => {
-                Some((self.limit_of_pools(pools, Some(dimension))?, Refused::default()))
+            Rejection::QueueFull { dimension, .. }
+            | Rejection::QueueTimeout { dimension, .. }
+            | Rejection::NeverFits { dimension, of: LimitOwner::Model, .. } => {
+                Some((self.binding_pool_limit(pools, Some(dimension))?, RejectionDetails::default()))
             }
-            Refusal::Tenant { scope, dimension, .. }
-            | Refusal::Held { scope, dimension, .. }
-            | Refusal::NeverFits { dimension, of: LimitOwner::Caller(scope), .. } => {
-                self.limit_of_tenant(scope, dimension, tenants)
+            Rejection::Tenant { scope, dimension, .. }
+            | Rejection::Held { scope, dimension, .. }
+            | Rejection::NeverFits { dimension, of: LimitOwner::Caller(scope), .. } => {
+                self.binding_tenant_limit(scope, dimension, tenants)
             }
-            Refusal::NeverFits { .. }
-            | Refusal::SessionEnded { .. }
-            | Refusal::UpgradePending
-            | Refusal::Unavailable { .. } => None,
+            Rejection::NeverFits { .. }
+            | Rejection::SessionEnded { .. }
+            | Rejection::UpgradePending
+            | Rejection::Unavailable { .. } => None,
         }
     }
 
     /// Returns the limits that apply to `scope`. A schedule or a recent change can override the request's `own` copy.
-    pub(crate) fn limits_in_effect(&self, scope: Scope, own: Option<&TenantLimits>) -> Option<TenantLimits> {
-        let known = || self.shared.as_ref()?.leader()?.with_state(|state| state.limits_of(scope));
-        newer(known().as_ref(), own)
+    pub(crate) fn active_limits(&self, scope: Scope, own: Option<&TenantLimits>) -> Option<TenantLimits> {
+        let known = || self.shared.as_ref()?.leader()?.with_state(|state| state.tenant_limits(scope));
+        newest_limits(known().as_ref(), own)
     }
 
-    fn limit_of_tenant(
+    fn binding_tenant_limit(
         &self,
         scope: Scope,
         dimension: Dimension,
         tenants: &[TenantLimits],
-    ) -> Option<(LimitMet, Refused)> {
+    ) -> Option<(ReachedLimit, RejectionDetails)> {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();
-        let (known, view) = leader.with_state(|state| (state.limits_of(scope), state.tenant_view(scope, now)));
-        let met = match newer(known.as_ref(), tenants.iter().find(|limits| limits.scope == scope)) {
-            Some(limits) => LimitMet::of_tenant(&limits, dimension),
-            None => LimitMet::unknown(scope.into(), dimension),
+        let (known, view) = leader.with_state(|state| (state.tenant_limits(scope), state.tenant_view(scope, now)));
+        let met = match newest_limits(known.as_ref(), tenants.iter().find(|limits| limits.scope == scope)) {
+            Some(limits) => ReachedLimit::for_tenant(&limits, dimension),
+            None => ReachedLimit::unknown(scope.into(), dimension),
         };
         let quota = view.iter().flat_map(|view| &view.quotas).find(|quota| Dimension::Quota(quota.kind) == dimension);
         let (used, held) = quota.map_or((0, 0), |quota| (quota.used, quota.pending));
-        Some((met, Refused { used, held, ..Refused::default() }))
+        Some((met, RejectionDetails { used, held, ..RejectionDetails::default() }))
     }
 }
 
 /// Returns the ledger's limits, unless the request carries a newer version.
-fn newer(known: Option<&TenantLimits>, own: Option<&TenantLimits>) -> Option<TenantLimits> {
+fn newest_limits(known: Option<&TenantLimits>, own: Option<&TenantLimits>) -> Option<TenantLimits> {
     known.filter(|known| own.is_none_or(|own| !own.is_newer_than(known.version))).or(own).copied()
 }

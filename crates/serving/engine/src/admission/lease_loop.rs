@@ -13,25 +13,25 @@ impl SharedAdmission {
     pub(super) async fn run(self: Arc<Self>, mut shares: Shares) {
         let Some(leader) = self.leader() else { return };
         let mut changes = leader.group().with_machine(Replica::changes);
-        let mut reconnected = leader.reconnected();
+        let mut reconnected = leader.watch_reconnects();
         let mut modes = None;
         let paced = leader.group().jobs().critical("lease-messages", self.clone().send_paced());
         loop {
             tokio::select! {
-                _ = tokio::time::timeout(self.rest(), changes.changed()) => {}
+                _ = tokio::time::timeout(self.sleep_duration(), changes.changed()) => {}
                 // A new leader has no record of the requests queued here. Resend them without waiting for the previous
                 // leader's reply.
-                Ok(()) = reconnected.changed() => self.with(|state| state.holder.resend_unanswered()),
+                Ok(()) = reconnected.changed() => self.with_state(|state| state.holder.resend_unanswered()),
             }
-            self.learn_pools();
-            shares.look(&self).await;
+            self.reload_pools();
+            shares.refresh(&self).await;
             if self.is_fenced() {
                 break;
             }
-            self.look_at_calendar();
-            self.give_overflow();
-            log_modes(&mut modes, self.modes());
-            let applied = self.applied();
+            self.update_quota_windows();
+            self.donate_overflow();
+            log_modes(&mut modes, self.degraded_modes());
+            let applied = self.applied_index();
             let mut state = self.lock();
             state.holder.set_round_trip(self.round_trip().and_then(|time| u64::try_from(time.as_micros()).ok()));
             let outcomes = state.holder.set_applied(clock_now(), applied);
@@ -44,21 +44,21 @@ impl SharedAdmission {
     }
 
     /// Donates the overflow of this node's shares to the common parts of their pools.
-    fn give_overflow(&self) {
+    fn donate_overflow(&self) {
         let Some(leader) = self.leader() else { return };
         let now = leader.stamp();
         let shared = leader.with_state(|state| state.shared_pools(now));
         if !shared.is_empty() {
             let mut state = self.lock();
-            shared.into_iter().for_each(|(pool, is_short)| state.holder.give_overflow(clock_now(), pool, is_short));
+            shared.into_iter().for_each(|(pool, is_short)| state.holder.donate_overflow(clock_now(), pool, is_short));
         }
     }
 
     /// Returns whether an operator has fenced this process, and if so leaves the cluster because other nodes now have
     /// the process's capacity.
     fn is_fenced(&self) -> bool {
-        let (Some(leader), who) = (self.leader(), self.lock().holder.who()) else { return false };
-        let now = leader.with_state(|state| (state.node_status(who.node), state.who(who.node)));
+        let (Some(leader), who) = (self.leader(), self.lock().holder.lease_id()) else { return false };
+        let now = leader.with_state(|state| (state.node_status(who.node), state.lease_id(who.node)));
         let is_fenced = matches!(now, (Some(NodeStatus::Fenced), Some(now)) if now.incarnation == who.incarnation);
         if is_fenced {
             leader

@@ -6,7 +6,7 @@
 //! both requests in one message and grants both in one reply.
 
 use super::waiting::SharedAdmission;
-use super::{Admission, Admitted, Ask, Path, Refusal};
+use super::{Admission, AdmissionPath, AdmissionPermit, AdmissionRequest, Rejection};
 use ledger::holder::Request;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 /// The timeout for the second admission while the first is held. It is part of the time between admission and sending,
 /// so it cannot grow with distance.
-const TOGETHER_WITHIN: Duration = Duration::from_millis(40);
+const SECOND_ADMISSION_TIMEOUT: Duration = Duration::from_millis(40);
 
 /// The targets that a request can be sent to.
 pub trait AlternativeTargets {
@@ -32,8 +32,12 @@ impl Admission {
     /// might have capacity.
     ///
     /// # Errors
-    /// Returns a [`Refusal`] if the request is rejected.
-    pub async fn admit_to(&self, ask: Ask, targets: &mut impl AlternativeTargets) -> Result<Admitted, Refusal> {
+    /// Returns a [`Rejection`] if the request is rejected.
+    pub async fn admit_with_target(
+        &self,
+        ask: AdmissionRequest,
+        targets: &mut impl AlternativeTargets,
+    ) -> Result<AdmissionPermit, Rejection> {
         if let Some(shared) = &self.shared
             && let Some(round_trip) = shared.round_trip()
         {
@@ -45,16 +49,17 @@ impl Admission {
         let mut has_waited = false;
         loop {
             let max_wait = until.saturating_duration_since(Instant::now());
-            let of_pool = Ask { max_wait, ..ask.clone() };
+            let of_pool = AdmissionRequest { max_wait, ..ask.clone() };
             let Some(pool) = targets.own_pool() else { return self.admit(of_pool).await };
-            let of_target = target_ask(pool, &of_pool);
+            let of_target = target_request(pool, &of_pool);
             let (first, second) = if target_first { (of_target, of_pool) } else { (of_pool, of_target) };
             let first = self.admit(first).await?;
-            let second = self.admit(Ask { max_wait: TOGETHER_WITHIN.min(max_wait), ..second }).await;
+            let second =
+                self.admit(AdmissionRequest { max_wait: SECOND_ADMISSION_TIMEOUT.min(max_wait), ..second }).await;
             let refusal = match second {
                 Ok(second) => {
                     let (pool, target) = if target_first { (second, first) } else { (first, second) };
-                    return Ok(pool.beside(target, has_waited.then(|| began.elapsed())));
+                    return Ok(pool.combine(target, has_waited.then(|| began.elapsed())));
                 }
                 Err(refusal) => refusal,
             };
@@ -63,7 +68,7 @@ impl Admission {
             if !target_first && targets.try_next() {
                 continue;
             }
-            if matches!(refusal, Refusal::Tenant { .. } | Refusal::Held { .. } | Refusal::NeverFits { .. }) {
+            if matches!(refusal, Rejection::Tenant { .. } | Rejection::Held { .. } | Rejection::NeverFits { .. }) {
                 return Err(refusal);
             }
             target_first = !target_first;
@@ -75,16 +80,20 @@ impl Admission {
         &self,
         shared: &Arc<SharedAdmission>,
         round_trip: Duration,
-        ask: Ask,
+        ask: AdmissionRequest,
         targets: &mut impl AlternativeTargets,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<AdmissionPermit, Rejection> {
         let began = Instant::now();
         let remaining = || {
             let elapsed = began.elapsed();
-            Ask { max_wait: ask.max_wait.saturating_sub(elapsed), waited: ask.waited + elapsed, ..ask.clone() }
+            AdmissionRequest {
+                max_wait: ask.max_wait.saturating_sub(elapsed),
+                waited: ask.waited + elapsed,
+                ..ask.clone()
+            }
         };
         // Admissions that expired or have no counterpart.
-        let mut unpaired: Vec<Admitted> = Vec::new();
+        let mut unpaired: Vec<AdmissionPermit> = Vec::new();
         let mut was_pool_late = false;
         let mut has_queued = false;
         loop {
@@ -92,14 +101,14 @@ impl Admission {
                 drop(unpaired);
                 return self.admit(remaining()).await;
             };
-            let decided_by = Instant::now() + 3 * round_trip + TOGETHER_WITHIN;
+            let decided_by = Instant::now() + 3 * round_trip + SECOND_ADMISSION_TIMEOUT;
             let (pool, target) = {
                 // The leader sees the returned capacity together with the new requests, which have kept their places in
                 // the queues.
                 let _batch = shared.batch();
                 unpaired.clear();
                 let pool = Self::start_admission(shared, remaining());
-                (pool, Self::start_admission(shared, target_ask(name.clone(), &remaining())))
+                (pool, Self::start_admission(shared, target_request(name.clone(), &remaining())))
             };
             let mut pool = pin!(pool);
             let mut target = pin!(target);
@@ -114,10 +123,10 @@ impl Admission {
             };
 
             // An admission expires soon, so the early one is returned if the other takes longer.
-            let was_local = early.path == Path::Local;
+            let was_local = early.path == AdmissionPath::Local;
             let mut early = Some(early);
             let late = if is_pool_early { &mut target } else { &mut pool };
-            let mut outcome = tokio::time::timeout(TOGETHER_WITHIN, &mut *late).await.ok();
+            let mut outcome = tokio::time::timeout(SECOND_ADMISSION_TIMEOUT, &mut *late).await.ok();
             if outcome.is_none() {
                 // When both limits are saturated, requests could keep trading them. So the pool's capacity stays
                 // reserved until the next attempt, in which the oldest request gets both.
@@ -135,33 +144,43 @@ impl Admission {
                 Some(outcome) => outcome?,
                 None => late.await?,
             };
-            has_queued |= late.path == Path::Queued;
+            has_queued |= late.path == AdmissionPath::Queued;
 
             // Capacity that this node admitted in memory a moment ago is probably still available.
             if early.is_none() && was_local {
-                let again = Ask { max_wait: Duration::ZERO, ..remaining() };
-                early = self.admit(if is_pool_early { again } else { target_ask(name, &again) }).await.ok();
+                let again = AdmissionRequest { max_wait: Duration::ZERO, ..remaining() };
+                early = self.admit(if is_pool_early { again } else { target_request(name, &again) }).await.ok();
             }
             let Some(early) = early else {
                 unpaired.push(late);
                 continue;
             };
             let (pool, target) = if is_pool_early { (early, late) } else { (late, early) };
-            let is_local = pool.path == Path::Local && target.path == Path::Local;
-            let mut both = pool.beside(target, has_queued.then(|| began.elapsed()));
-            if !is_local {
-                both.wait = began.elapsed();
-            }
-            if !is_local && both.path == Path::Local {
-                both.path = Path::Direct;
-            }
-            return Ok(both);
+            return Ok(combine_permits(pool, target, has_queued, began));
         }
     }
 }
 
+/// Combines the permits of a pool and its target. The result counts as local only if both permits are local.
+fn combine_permits(
+    pool: AdmissionPermit,
+    target: AdmissionPermit,
+    has_queued: bool,
+    started: Instant,
+) -> AdmissionPermit {
+    let is_local = pool.path == AdmissionPath::Local && target.path == AdmissionPath::Local;
+    let mut both = pool.combine(target, has_queued.then(|| started.elapsed()));
+    if !is_local {
+        both.wait = started.elapsed();
+    }
+    if !is_local && both.path == AdmissionPath::Local {
+        both.path = AdmissionPath::Direct;
+    }
+    both
+}
+
 /// Returns the same request for the pool of its target. The caller's limits are charged once, with the model's pool.
-fn target_ask(pool: Arc<str>, of_pool: &Ask) -> Ask {
+fn target_request(pool: Arc<str>, of_pool: &AdmissionRequest) -> AdmissionRequest {
     let request = Request { tenants: Arc::new([]), ..of_pool.request.clone() };
-    Ask { pool, request, ..of_pool.clone() }
+    AdmissionRequest { pool, request, ..of_pool.clone() }
 }

@@ -14,16 +14,16 @@ use tokio::time::Instant;
 
 /// The maximum time that a request waits for the ledger to record its provider's rejection. Three measured round trips
 /// are added to it.
-const KNOWN_WITHIN: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The remaining capacity is reported only when it is below `1 / NEAR_ITS_END` of the limit.
-const NEAR_ITS_END: u64 = 8;
+const LOW_CAPACITY_DIVISOR: u64 = 8;
 
 /// The ledger may overestimate the remaining capacity by `1 / NOT_WORTH_REPORTING` of the limit.
 ///
 /// For most limits, this is half a second of refill. A report reaches the ledger late, so applying it would discard the
 /// refill that accrued in the meantime.
-const NOT_WORTH_REPORTING: u64 = 128;
+const TOLERANCE_DIVISOR: u64 = 128;
 
 impl Admission {
     /// Returns whether requests queue in the gateway when a provider has reached its rate limit.
@@ -32,7 +32,7 @@ impl Admission {
     }
 
     /// Returns whether the ledger has a pool with this name.
-    pub(crate) fn knows(&self, pool: &str) -> bool {
+    pub(crate) fn has_pool(&self, pool: &str) -> bool {
         self.shared.as_ref().is_some_and(|shared| shared.lock().pool(pool).is_some())
     }
 
@@ -44,7 +44,11 @@ impl Admission {
         let Some(shared) = self.shared.as_ref().filter(|_| self.waits_for_providers()) else { return };
         let Some(leader) = shared.leader() else { return };
         let now = leader.stamp();
-        let Some(report) = leader.with_state(|state: &State| news(said, state.provider_of(pool, now))) else { return };
+        let Some(report) =
+            leader.with_state(|state: &State| unreported_changes(said, state.provider_limits(pool, now)))
+        else {
+            return;
+        };
         let is_refusal = report.rest_us.is_some();
         if !is_refusal && !shared.reported_providers.is_due(pool, Instant::now()) {
             return;
@@ -53,7 +57,7 @@ impl Admission {
         let reported = propose(shared.clone(), Op::HearProvider { pool: pool.clone(), request_us_max, report });
         if is_refusal {
             // Without a leader nothing is admitted anyway.
-            let _ = tokio::time::timeout(KNOWN_WITHIN + 3 * shared.round_trip().unwrap_or_default(), reported).await;
+            let _ = tokio::time::timeout(REPORT_TIMEOUT + 3 * shared.round_trip().unwrap_or_default(), reported).await;
         } else {
             tokio::spawn(reported);
         }
@@ -63,21 +67,24 @@ impl Admission {
 async fn propose(shared: Arc<SharedAdmission>, op: Op) {
     let Some(leader) = shared.leader() else { return };
     match leader.propose(vec![op]).await {
-        Ok(_) => shared.learn_pools(),
+        Ok(_) => shared.reload_pools(),
         Err(error) => tracing::debug!(%error, "failed to share a provider's rate limits with the cluster"),
     }
 }
 
 /// Returns the limits and remaining capacities in a provider's report that are new to the ledger, if there are any.
-fn news(said: ProviderReport, known: ByRate<(Option<BucketLimit>, Option<u64>)>) -> Option<ProviderReport> {
+fn unreported_changes(
+    said: ProviderReport,
+    known: ByRate<(Option<BucketLimit>, Option<u64>)>,
+) -> Option<ProviderReport> {
     let named = said.limits.rates();
     let limits = std::array::from_fn(|kind| named[kind].filter(|limit| known[kind].0 != Some(*limit)));
     // A rejection shows that the ledger overestimated the remaining capacity, so no difference is tolerated.
-    let tolerated = |most: u64| if said.rest_us.is_some() { 0 } else { most / NOT_WORTH_REPORTING };
+    let tolerated = |most: u64| if said.rest_us.is_some() { 0 } else { most / TOLERANCE_DIVISOR };
     let left = std::array::from_fn(|kind| {
         let left = said.left[kind]?;
         let most = named[kind]?.burst;
-        let is_near_its_end = left < most / NEAR_ITS_END;
+        let is_near_its_end = left < most / LOW_CAPACITY_DIVISOR;
         let is_new = known[kind].1.is_none_or(|level| level > left.saturating_add(tolerated(most)));
         (is_near_its_end && is_new).then_some(left)
     });
@@ -96,16 +103,20 @@ mod tests {
         let limits = PoolLimits { requests: Some(limit(800)), ..PoolLimits::default() };
         let said = |left| ProviderReport { limits, left: [None, Some(left), None, None], rest_us: None };
         let known = |level| [(None, None), (Some(limit(800)), Some(level)), (None, None), (None, None)];
-        let first = news(said(700), [(None, None); 4]).unwrap();
+        let first = unreported_changes(said(700), [(None, None); 4]).unwrap();
         assert_eq!((first.limits, first.left), (limits, [None; 4]));
-        assert_eq!(news(said(700), known(800)), None, "much is left");
-        assert_eq!(news(said(90), known(95)), None, "it is what the ledger believes");
-        let used_up = news(said(90), known(400)).unwrap();
+        assert_eq!(unreported_changes(said(700), known(800)), None, "much is left");
+        assert_eq!(unreported_changes(said(90), known(95)), None, "it is what the ledger believes");
+        let used_up = unreported_changes(said(90), known(400)).unwrap();
         assert_eq!((used_up.limits, used_up.left), (PoolLimits::default(), [None, Some(90), None, None]));
         let refused = ProviderReport { rest_us: Some(1), ..said(700) };
-        assert_eq!(news(refused, known(800)).unwrap().rest_us, Some(1));
+        assert_eq!(unreported_changes(refused, known(800)).unwrap().rest_us, Some(1));
         let refused = ProviderReport { rest_us: Some(1), ..said(0) };
-        assert_eq!(news(refused, known(5)).unwrap().left, [None, Some(0), None, None], "the ledger believed in more");
-        assert_eq!(news(said(0), known(5)), None, "what came in while the answer was on its way");
+        assert_eq!(
+            unreported_changes(refused, known(5)).unwrap().left,
+            [None, Some(0), None, None],
+            "the ledger believed in more"
+        );
+        assert_eq!(unreported_changes(said(0), known(5)), None, "what came in while the answer was on its way");
     }
 }

@@ -1,28 +1,28 @@
 //! Reads remaining quotas from this node's copy of the ledger.
 
-use super::{Admission, Refusal, Shortfall};
+use super::{Admission, Rejection, Shortfall};
 use ledger::entry::Retry;
 use ledger::model::{Dimension, QuotaKind, Scope, TenantLimits};
-use ledger::state::QuotaRoom;
+use ledger::state::QuotaHeadroom;
 use std::time::Duration;
 
 impl Admission {
     /// Returns the remaining capacity of a quota. Returns `None` if there is no such quota, or if it belongs to a
     /// session that this node does not have yet.
-    pub fn quota_room(&self, limits: &TenantLimits, kind: QuotaKind) -> Option<QuotaRoom> {
-        self.shared.as_ref()?.leader()?.with_state(|state| state.quota_room(limits, kind))
+    pub fn quota_headroom(&self, limits: &TenantLimits, kind: QuotaKind) -> Option<QuotaHeadroom> {
+        self.shared.as_ref()?.leader()?.with_state(|state| state.quota_headroom(limits, kind))
     }
 
     /// Builds the rejection for a quota that has too little left until it resets.
-    pub fn spent(&self, scope: Scope, kind: QuotaKind, renewed: Retry, lacking: Shortfall) -> Refusal {
+    pub fn quota_rejection(&self, scope: Scope, kind: QuotaKind, renewed: Retry, lacking: Shortfall) -> Rejection {
         let dimension = Dimension::Quota(kind);
         let mut refusal = match &self.shared {
-            Some(shared) => shared.refusal(scope, dimension, renewed, Duration::ZERO),
+            Some(shared) => shared.rejection(scope, dimension, renewed, Duration::ZERO),
             None => {
-                Refusal::Tenant { scope, dimension, retry_after: Duration::from_secs(1), most: None, shortfall: None }
+                Rejection::Tenant { scope, dimension, retry_after: Duration::from_secs(1), most: None, shortfall: None }
             }
         };
-        if let Refusal::Tenant { shortfall, .. } = &mut refusal {
+        if let Rejection::Tenant { shortfall, .. } = &mut refusal {
             *shortfall = Some(lacking);
         }
         refusal

@@ -1,6 +1,6 @@
 //! Renewal of an admission that expired before its request was sent (decision 0050).
 
-use super::{Admission, Admitted};
+use super::{Admission, AdmissionPermit};
 use ledger::holder::LeaseHolder;
 use ledger::model::{Spend, TenantLimits};
 use parking_lot::Mutex;
@@ -11,12 +11,12 @@ use std::sync::Arc;
 /// It is released under the same lock as the new one is requested, so both reach the leader in one message and no other
 /// request can take the capacity in between. Clones share it.
 #[derive(Clone, Debug)]
-pub struct ExpiredAdmission(Arc<Mutex<Option<Admitted>>>);
+pub struct ExpiredAdmission(Arc<Mutex<Option<AdmissionPermit>>>);
 
 impl ExpiredAdmission {
     /// Wraps an admission whose request the upstream has not processed.
-    pub fn new(mut admitted: Admitted) -> Self {
-        admitted.note_unprocessed();
+    pub fn new(mut admitted: AdmissionPermit) -> Self {
+        admitted.mark_unprocessed();
         Self(Arc::new(Mutex::new(Some(admitted))))
     }
 
@@ -25,7 +25,7 @@ impl ExpiredAdmission {
         let mut next = self.0.lock().take();
         while let Some(mut admitted) = next {
             if let Some((_, ticket)) = admitted.held.take() {
-                holder.give_back(ticket);
+                holder.release(ticket);
             }
             next = admitted.of_target.take().map(|of_target| *of_target);
         }
@@ -47,9 +47,9 @@ impl Admission {
     }
 }
 
-impl Admitted {
+impl AdmissionPermit {
     /// Records that the upstream provably did not process the request, so dropping the admission refunds all of it.
-    pub(crate) fn note_unprocessed(&mut self) {
-        self.note_sent(false);
+    pub(crate) fn mark_unprocessed(&mut self) {
+        self.set_sent(false);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval at which a provider's remaining capacity is reported to the ledger. It is not a timeout.
-const REPORTED_EVERY: Duration = Duration::from_millis(250);
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The time of the last report to the ledger for each provider.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ impl ReportedProviders {
     /// Returns whether a report for the pool is due, and if so starts the next interval.
     pub(super) fn is_due(&self, pool: &Arc<str>, now: Instant) -> bool {
         let mut last_reports = self.0.lock();
-        let is_due = last_reports.get(pool).is_none_or(|last| now >= *last + REPORTED_EVERY);
+        let is_due = last_reports.get(pool).is_none_or(|last| now >= *last + REPORT_INTERVAL);
         if is_due {
             last_reports.insert(pool.clone(), now);
         }

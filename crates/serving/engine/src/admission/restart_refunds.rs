@@ -9,29 +9,29 @@ use store::usage::{Intent, Journal, JournalError, RecoveredCalls};
 
 /// The totals for the upstream requests of one reservation, which covers either a single request or a quota slice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Calls {
+struct ReservationTotals {
     number: u64,
     tokens_reserved: u64,
     /// The total usage. A request with no recorded outcome counts as having used its full reservation.
     used: Spend,
 }
 
-impl Calls {
+impl ReservationTotals {
     /// Returns whether the reservation was for a single recorded request, in which case no request can be missing.
-    fn is_whole(&self, charged: Spend) -> bool {
+    fn is_complete(&self, charged: Spend) -> bool {
         self.number == 1 && self.tokens_reserved == charged.tokens
     }
 }
 
 /// The usage of earlier incarnations, as recorded in the journal.
 #[derive(Default)]
-pub(super) struct Past {
-    calls: HashMap<(Incarnation, u64), Calls>,
+pub(super) struct PastUsage {
+    calls: HashMap<(Incarnation, u64), ReservationTotals>,
     /// The tokens that had been spent when the last request started, per lease and pool.
     spent: HashMap<(Incarnation, Epoch, Arc<str>), u64>,
 }
 
-impl Past {
+impl PastUsage {
     /// Reads the journal entries of the incarnations that the ledger has charged.
     pub(super) fn read(
         journal: &Journal,
@@ -47,7 +47,7 @@ impl Past {
         let lives = charged.iter().map(|&(incarnation, ..)| incarnation);
         let lives: BTreeSet<Incarnation> = lives.chain(losses.iter().map(|loss| loss.incarnation)).collect();
         for life in lives {
-            journal.calls_of(life, |intent, settled| {
+            journal.for_each_call(life, |intent, settled| {
                 let spent = past.spent.entry((life, intent.epoch, intent.pool.clone())).or_default();
                 *spent = intent.spent.max(*spent);
                 let Some(settled) = settled else { return };
@@ -71,17 +71,17 @@ impl Past {
     ///
     /// Returns the full charge if the journal might be incomplete. That charge is final, because a later restart has no
     /// more information.
-    pub(super) fn used(&self, incarnation: Incarnation, seq: u64, charged: Spend, is_whole: bool) -> Spend {
+    pub(super) fn actual_spend(&self, incarnation: Incarnation, seq: u64, charged: Spend, is_whole: bool) -> Spend {
         match self.calls.get(&(incarnation, seq)) {
             // For a quota slice, more requests might have been lost with the end of the journal.
-            Some(calls) if is_whole || calls.is_whole(charged) => calls.used,
+            Some(calls) if is_whole || calls.is_complete(charged) => calls.used,
             None if is_whole => Spend::default(),
-            _ => Spend { tokens: charged.tokens_in_all(), extra_tokens: 0, ..charged },
+            _ => Spend { tokens: charged.quota_tokens(), extra_tokens: 0, ..charged },
         }
     }
 
     /// Returns the tokens that the ledger charged but that no recorded request accounts for, per incarnation and pool.
-    pub(super) fn unaccounted<'a>(&self, losses: &'a [Loss]) -> BTreeMap<(Incarnation, &'a str), u64> {
+    pub(super) fn unaccounted_tokens<'a>(&self, losses: &'a [Loss]) -> BTreeMap<(Incarnation, &'a str), u64> {
         let mut tokens = BTreeMap::new();
         for loss in losses {
             let known = self.spent.get(&(loss.incarnation, loss.epoch, loss.pool.clone())).copied().unwrap_or_default();
@@ -98,7 +98,7 @@ impl Past {
 mod tests {
     use super::*;
     use ledger::model::Priority;
-    use store::usage::{CallId, JournalOptions, RequestId, Settled, Status};
+    use store::usage::{CallId, JournalOptions, RequestId, SettledAttempt, Status};
 
     fn intent(number: u8, reservation: u64, spent: u64) -> Intent {
         Intent {
@@ -123,8 +123,8 @@ mod tests {
         }
     }
 
-    fn settled(charged_tokens: u64) -> Settled {
-        Settled {
+    fn settled(charged_tokens: u64) -> SettledAttempt {
+        SettledAttempt {
             status: Status::Ok,
             prompt_tokens: 1,
             completion_tokens: 1,
@@ -149,37 +149,37 @@ mod tests {
     fn unaccounted_usage_is_what_was_reserved_beyond_the_last_known_call() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
-        journal.intent(intent(1, 0, 400)).unwrap().settle(&settled(30)).unwrap();
-        journal.intent(intent(2, 0, 500)).unwrap().void().unwrap();
-        let read = |losses: &[Loss]| Past::read(&journal, &journal.recover(), &[], losses).unwrap();
+        journal.record_intent(intent(1, 0, 400)).unwrap().settle(&settled(30)).unwrap();
+        journal.record_intent(intent(2, 0, 500)).unwrap().void().unwrap();
+        let read = |losses: &[Loss]| PastUsage::read(&journal, &journal.recover(), &[], losses).unwrap();
         // Of 1,000 granted tokens, 300 were reported to the ledger and the journal accounts for 500. Unrecorded
         // requests might have spent the other 500.
         let told = [loss(2, 300, 700)];
-        assert_eq!(read(&told).unaccounted(&told), BTreeMap::from([((Incarnation(3), "pool"), 500)]));
+        assert_eq!(read(&told).unaccounted_tokens(&told), BTreeMap::from([((Incarnation(3), "pool"), 500)]));
         // The ledger has recorded more usage than the journal.
         let lost = [loss(2, 600, 50)];
-        assert_eq!(read(&lost).unaccounted(&lost), BTreeMap::from([((Incarnation(3), "pool"), 50)]));
+        assert_eq!(read(&lost).unaccounted_tokens(&lost), BTreeMap::from([((Incarnation(3), "pool"), 50)]));
         // Recorded requests account for every token.
         let all = [loss(2, 300, 200)];
-        assert_eq!(read(&all).unaccounted(&all), BTreeMap::new());
+        assert_eq!(read(&all).unaccounted_tokens(&all), BTreeMap::new());
         // The recorded requests belong to a different lease.
         let other = [loss(1, 300, 700), loss(2, 300, 700)];
-        assert_eq!(read(&other).unaccounted(&other), BTreeMap::from([((Incarnation(3), "pool"), 1_200)]));
+        assert_eq!(read(&other).unaccounted_tokens(&other), BTreeMap::from([((Incarnation(3), "pool"), 1_200)]));
     }
 
     #[test]
     fn a_quota_slice_is_charged_its_calls_usage_and_open_reservations() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
-        journal.intent(intent(1, 7, 100)).unwrap().settle(&settled(30)).unwrap();
-        journal.intent(intent(2, 7, 100)).unwrap().settle(&settled(40)).unwrap();
-        journal.intent(intent(3, 7, 100)).unwrap().abandon();
-        journal.intent(intent(4, 8, 200)).unwrap().void().unwrap();
+        journal.record_intent(intent(1, 7, 100)).unwrap().settle(&settled(30)).unwrap();
+        journal.record_intent(intent(2, 7, 100)).unwrap().settle(&settled(40)).unwrap();
+        journal.record_intent(intent(3, 7, 100)).unwrap().abandon();
+        journal.record_intent(intent(4, 8, 200)).unwrap().void().unwrap();
         drop(journal);
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
         let charged = [(Incarnation(3), 7, Spend::tokens(900)), (Incarnation(3), 8, Spend::tokens(100))];
-        let past = Past::read(&journal, &journal.recover(), &charged, &[]).unwrap();
-        let calls = Calls { number: 3, tokens_reserved: 300, used: Spend::tokens(30 + 40 + 100) };
+        let past = PastUsage::read(&journal, &journal.recover(), &charged, &[]).unwrap();
+        let calls = ReservationTotals { number: 3, tokens_reserved: 300, used: Spend::tokens(30 + 40 + 100) };
         assert_eq!((past.calls.get(&(Incarnation(3), 7)), past.calls.get(&(Incarnation(3), 8))), (Some(&calls), None));
     }
 
@@ -196,12 +196,12 @@ mod tests {
         // its own requests.
         Journal::open(dir.path(), &options("two"))
             .unwrap()
-            .intent(intent(1, 7, 100))
+            .record_intent(intent(1, 7, 100))
             .unwrap()
             .settle(&settled(30))
             .unwrap();
         assert!(is_whole("two"));
-        let used = |is_whole| Past::default().used(Incarnation(3), 7, Spend::tokens(100), is_whole);
+        let used = |is_whole| PastUsage::default().actual_spend(Incarnation(3), 7, Spend::tokens(100), is_whole);
         assert_eq!((used(true), used(false)), (Spend::default(), Spend::tokens(100)));
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A session is either found in this node's copy of the ledger or started in the ledger, once for the whole cluster.
 
-use super::{Admission, Refusal};
-use crate::session_names::{NamedSession, shown_name};
+use super::{Admission, Rejection};
+use crate::session_names::{RequestedSession, display_name};
 use base::clock;
 use ledger::entry::{Op, Outcome, SessionStart};
 use ledger::model::{Dimension, QuotaKind, QuotaLimit, QuotaWindow, Scope, ScopeKind, TenantLimits};
@@ -26,7 +26,7 @@ pub struct Session {
 }
 
 /// The state of the session that a request specifies.
-enum Place {
+enum SessionLookup {
     /// The session has started. Contains its scope, followed by the scopes of its parent sessions.
     Begun(Vec<Scope>),
     /// The session has not started yet.
@@ -39,56 +39,50 @@ impl Admission {
     /// Finds or starts the session of a request.
     ///
     /// # Errors
-    /// Returns [`Refusal::SessionEnded`] if the session has ended, and [`Refusal::Unavailable`] if there is no leader.
-    pub async fn session(
+    /// Returns [`Rejection::SessionEnded`] if the session has ended, and [`Rejection::Unavailable`] if there is no leader.
+    pub async fn resolve_session(
         &self,
         key: [u8; 16],
         terms: SessionTerms,
-        named: &NamedSession,
-    ) -> Result<Option<Session>, Refusal> {
+        named: &RequestedSession,
+    ) -> Result<Option<Session>, Rejection> {
         let Some(shared) = &self.shared else { return Ok(None) };
-        let unavailable = || Refusal::Unavailable { retry_after: Duration::from_secs(1) };
+        let unavailable = || Rejection::Unavailable { retry_after: Duration::from_secs(1) };
         let leader = shared.leader().ok_or_else(unavailable)?;
         if !shared.has_release(2) {
             tracing::error!(
                 "session limits cannot be enforced until the cluster upgrade is finalized; run `gateway cluster \
                  upgrade finalize`"
             );
-            return Err(Refusal::UpgradePending);
+            return Err(Rejection::UpgradePending);
         }
         let day = leader.with_state(State::windows).day;
         let of_day = Scope::session(key, [0; 8]).shared_session(day);
         let scope = named.name.as_ref().map_or(of_day, |name| Scope::session(key, hash(name)));
         let parent = named.parent.as_ref().map(|name| Scope::session(key, hash(name)));
         let name = named.name.clone().unwrap_or_else(|| "shared".into());
-        let ended = |name: &Arc<str>| Refusal::SessionEnded {
+        let ended = |name: &Arc<str>| Rejection::SessionEnded {
             name: name.clone(),
             why: "has ended, and its name cannot be reused. Use a different session name.".to_owned(),
         };
 
-        // A client can set only the limits that the API key leaves unset.
-        let asked = |limits: TenantLimits| {
-            let add = |limits: TenantLimits, kind: QuotaKind, asked: Option<u64>| match limits.quotas.get(kind) {
-                None => TenantLimits { quotas: limits.quotas.with(kind, asked.map(QuotaLimit::hard)), ..limits },
-                Some(_) => limits,
-            };
-            let limits = add(limits, QuotaWindow::Total.money(), named.cost_nano_usd);
-            add(limits, QuotaWindow::Total.tokens(), named.tokens)
-        };
+        let asked = |limits: TenantLimits| with_requested_limits(limits, named);
         let shared_limits = terms.limits(of_day);
-        let mut chain = match leader.with_state(|state| place(state, scope)) {
-            Place::Begun(chain) => chain,
-            Place::Ended => return Err(ended(&name)),
-            Place::New => {
-                let parents = match parent.map(|parent| leader.with_state(|state| place(state, parent))) {
+        let mut chain = match leader.with_state(|state| lookup_session(state, scope)) {
+            SessionLookup::Begun(chain) => chain,
+            SessionLookup::Ended => return Err(ended(&name)),
+            SessionLookup::New => {
+                let parents = match parent.map(|parent| leader.with_state(|state| lookup_session(state, parent))) {
                     None => Vec::new(),
-                    Some(Place::Begun(chain)) => chain,
-                    Some(Place::Ended) => return Err(ended(named.parent.as_ref().unwrap_or(&name))),
-                    Some(Place::New) => {
-                        let start =
-                            SessionStart { name: named.parent.clone().unwrap_or_default(), ..start(key, terms) };
+                    Some(SessionLookup::Begun(chain)) => chain,
+                    Some(SessionLookup::Ended) => return Err(ended(named.parent.as_ref().unwrap_or(&name))),
+                    Some(SessionLookup::New) => {
+                        let start = SessionStart {
+                            name: named.parent.clone().unwrap_or_default(),
+                            ..session_start_params(key, terms)
+                        };
                         let parent = parent.unwrap_or(of_day);
-                        begin(leader, shared_limits, terms.limits(parent), start).await?.unwrap_or(vec![of_day])
+                        start_session(leader, shared_limits, terms.limits(parent), start).await?.unwrap_or(vec![of_day])
                     }
                 };
                 let parent = parents.first().copied();
@@ -97,12 +91,15 @@ impl Admission {
                     parent,
                     tokens: named.tokens,
                     cost_nano_usd: named.cost_nano_usd,
-                    ..start(key, terms)
+                    ..session_start_params(key, terms)
                 };
                 let may_begin = scope == of_day
-                    || leader.with_state(|state| state.may_begin_session(scope, parent.is_some(), terms.per_day));
-                let begun =
-                    if may_begin { begin(leader, shared_limits, asked(terms.limits(scope)), own).await? } else { None };
+                    || leader.with_state(|state| state.can_start_session(scope, parent.is_some(), terms.per_day));
+                let begun = if may_begin {
+                    start_session(leader, shared_limits, asked(terms.limits(scope)), own).await?
+                } else {
+                    None
+                };
                 match begun {
                     Some(own) => own.into_iter().chain(parents).collect(),
                     None if parents.is_empty() => vec![of_day],
@@ -112,29 +109,29 @@ impl Admission {
         };
         chain.dedup();
         let limits = chain.iter().map(|&of| if of == scope { asked(terms.limits(of)) } else { terms.limits(of) });
-        let tenants = leader.with_state(|state| limits.map(|limits| in_force(state, limits)).collect());
+        let tenants = leader.with_state(|state| limits.map(|limits| active_limits(state, limits)).collect());
         Ok(Some(Session { name, terms, tenants }))
     }
 
     /// Returns the display name and the ID of a session.
-    pub fn named_session(&self, scope: Scope) -> Option<(Arc<str>, String)> {
+    pub fn session_name_and_id(&self, scope: Scope) -> Option<(Arc<str>, String)> {
         let session = self.shared.as_ref()?.leader()?.with_state(|state| state.session(scope))?;
-        Some((shown_name(&session).into(), hex::encode(scope.id)))
+        Some((display_name(&session).into(), hex::encode(scope.id)))
     }
 
     /// Marks a quota that rejected a request as exhausted, so that its watchers get the same alert as for a fully used
     /// quota.
     ///
     /// The remaining amount is either too small or reserved.
-    pub fn note_refused(&self, scope: Scope, dimension: Dimension) {
+    pub fn record_quota_rejection(&self, scope: Scope, dimension: Dimension) {
         if let (Dimension::Quota(kind), false) = (dimension, scope.kind == ScopeKind::Session) {
-            self.note_exhausted(scope, kind);
+            self.record_exhausted(scope, kind);
         }
     }
 
     /// Records that a request got a final rejection because a quota has too little left. This is recorded once per
     /// quota window.
-    pub fn note_exhausted(&self, scope: Scope, kind: QuotaKind) {
+    pub fn record_exhausted(&self, scope: Scope, kind: QuotaKind) {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return };
         if leader.with_state(|state| !state.has_release(2) || state.is_exhausted(scope, kind)) {
             return;
@@ -145,16 +142,26 @@ impl Admission {
     }
 }
 
-fn place(state: &State, scope: Scope) -> Place {
+/// Adds the limits that the client requested. A client can set only the limits that the API key leaves unset.
+fn with_requested_limits(limits: TenantLimits, session: &RequestedSession) -> TenantLimits {
+    let add = |limits: TenantLimits, kind: QuotaKind, requested: Option<u64>| match limits.quotas.get(kind) {
+        None => TenantLimits { quotas: limits.quotas.with(kind, requested.map(QuotaLimit::hard)), ..limits },
+        Some(_) => limits,
+    };
+    let limits = add(limits, QuotaWindow::Total.budget(), session.cost_nano_usd);
+    add(limits, QuotaWindow::Total.tokens(), session.tokens)
+}
+
+fn lookup_session(state: &State, scope: Scope) -> SessionLookup {
     let chain = state.session_chain(scope);
     match chain.is_empty() {
-        false => Place::Begun(chain),
-        true if state.has_session_ended(scope) => Place::Ended,
-        true => Place::New,
+        false => SessionLookup::Begun(chain),
+        true if state.has_session_ended(scope) => SessionLookup::Ended,
+        true => SessionLookup::New,
     }
 }
 
-fn start(key: [u8; 16], terms: SessionTerms) -> SessionStart {
+fn session_start_params(key: [u8; 16], terms: SessionTerms) -> SessionStart {
     SessionStart { key, per_day: terms.per_day, wall_us: clock::wall_us(), ..SessionStart::default() }
 }
 
@@ -162,7 +169,7 @@ fn start(key: [u8; 16], terms: SessionTerms) -> SessionStart {
 /// limits.
 ///
 /// The ledger's limits include those that the client requested when the session started.
-fn in_force(state: &State, limits: TenantLimits) -> TenantLimits {
+fn active_limits(state: &State, limits: TenantLimits) -> TenantLimits {
     let known = state.session(limits.scope).map(|session| session.limits);
     known.filter(|known| known.version >= limits.version).unwrap_or(limits)
 }
@@ -170,12 +177,12 @@ fn in_force(state: &State, limits: TenantLimits) -> TenantLimits {
 /// Starts a session. Returns `None` if the API key has reached its daily session limit.
 ///
 /// The day's shared session starts first, because it counts the key's sessions.
-async fn begin(
+async fn start_session(
     leader: &Leader,
     shared: TenantLimits,
     limits: TenantLimits,
     start: SessionStart,
-) -> Result<Option<Vec<Scope>>, Refusal> {
+) -> Result<Option<Vec<Scope>>, Rejection> {
     let scope = limits.scope;
     let name = start.name.clone();
     let mut ops = Vec::new();
@@ -187,13 +194,13 @@ async fn begin(
     ops.push(Op::BeginSession { limits, start });
     match leader.propose(ops).await.as_deref() {
         Ok([.., Outcome::Done]) => Ok(Some(vec![scope])),
-        Ok([.., Outcome::Refused { .. }]) => Err(Refusal::SessionEnded {
+        Ok([.., Outcome::Refused { .. }]) => Err(Rejection::SessionEnded {
             name,
             why: "was stopped or has exhausted its budget. Start a new session.".to_owned(),
         }),
         Ok(_) => Ok(None),
         // If the session started despite the error, the retry will find it.
-        Err(_) => Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) }),
+        Err(_) => Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) }),
     }
 }
 

@@ -2,10 +2,10 @@
 //! has been written to disk.
 
 use super::waiting::SharedAdmission;
-use super::{START_WITHIN, clock_now};
+use super::{LEADER_WAIT_TIMEOUT, clock_now};
 use ledger::model::{DegradedMode, NodeId, PoolId, PoolLimits};
 use ledger::state::State;
-use ledger::time::Boot;
+use ledger::time::BootTime;
 use raft::shares::{OwnPool, OwnShares};
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ pub(super) struct Shares {
     is_in_force: bool,
     /// The time until which the node waits for the ledger before it uses the shares on disk. A fenced node no longer
     /// owns any shares, but only the ledger records that.
-    asks_until: Boot,
+    asks_until: BootTime,
 }
 
 /// The ledger's view of a pool for this node.
@@ -38,15 +38,15 @@ impl Shares {
     /// # Errors
     /// Returns an error if the file cannot be read or written, or is corrupt.
     pub(super) fn open(dir: PathBuf, node: NodeId) -> io::Result<Self> {
-        let within = u64::try_from(START_WITHIN.as_micros()).unwrap_or(u64::MAX);
-        let asks_until = Boot(clock_now().0.saturating_add(within));
+        let within = u64::try_from(LEADER_WAIT_TIMEOUT.as_micros()).unwrap_or(u64::MAX);
+        let asks_until = BootTime(clock_now().0.saturating_add(within));
         Ok(Self { own: OwnShares::load(&dir)?, dir, node, done: None, is_in_force: false, asks_until })
     }
 
     /// Applies the shares on disk to the lease holder.
-    fn take_up(&self, shared: &SharedAdmission) {
-        shared.with(|state| {
-            state.know(self.own.pools_version, &self.own.pools);
+    fn apply_stored(&self, shared: &SharedAdmission) {
+        shared.with_state(|state| {
+            state.register_pools(self.own.pools_version, &self.own.pools);
             let now = clock_now();
             for pool in &self.own.pools {
                 state.holder.set_mode(pool.id, pool.mode);
@@ -56,48 +56,48 @@ impl Shares {
     }
 
     /// Updates the node's shares from the ledger. Uses the shares on disk while the ledger is unavailable.
-    pub(super) async fn look(&mut self, shared: &SharedAdmission) {
+    pub(super) async fn refresh(&mut self, shared: &SharedAdmission) {
         let begins = !self.is_in_force;
         if begins && !shared.is_up() && clock_now() < self.asks_until {
             return;
         }
         self.is_in_force = true;
-        self.follow(shared).await;
+        self.apply_ledger_changes(shared).await;
         if begins {
-            self.take_up(shared);
+            self.apply_stored(shared);
         }
     }
 
     /// Applies any new share changes from the ledger.
-    async fn follow(&mut self, shared: &SharedAdmission) {
+    async fn apply_ledger_changes(&mut self, shared: &SharedAdmission) {
         let Some(leader) = shared.leader() else { return };
         let fresh = self.own.pools_version > 0 || shared.is_up();
         let (version, of_ledger) = leader.with_state(|state| {
             let version = state.pools_version();
             let is_new = fresh && version >= self.own.pools_version && self.done != Some(version);
-            (version, if is_new { pools_of_ledger(state, self.node) } else { Vec::new() })
+            (version, if is_new { ledger_pools(state, self.node) } else { Vec::new() })
         });
         if of_ledger.is_empty() {
             return;
         }
-        let (pools, all_fit) = self.next(shared, &of_ledger);
+        let (pools, all_fit) = self.pools_to_store(shared, &of_ledger);
         if pools != self.own.pools && !self.write(shared, version, pools).await {
             return;
         }
-        let owned = self.owned();
+        let owned = self.owned_shares();
         let kept = of_ledger
             .iter()
             .filter(|of_ledger| owned.get(&of_ledger.pool.id).copied().flatten() == of_ledger.pool.share);
         let kept = kept.filter_map(|of_ledger| Some((of_ledger.pool.id, of_ledger.version?))).collect();
-        shared.with(|state| state.holder.set_kept(kept));
+        shared.with_state(|state| state.holder.set_persisted_shares(kept));
         self.done = all_fit.then_some(version);
     }
 
     /// Returns the pools to write to disk, and whether they include all of the ledger's changes. A share with fewer
     /// permits than are currently in use is deferred.
-    fn next(&self, shared: &SharedAdmission, of_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
+    fn pools_to_store(&self, shared: &SharedAdmission, of_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
         let mut all_fit = true;
-        let owned = self.owned();
+        let owned = self.owned_shares();
         let mut pools = Vec::new();
         for PoolFromLedger { pool, .. } in of_ledger {
             let before = owned.get(&pool.id).copied().flatten();
@@ -112,13 +112,13 @@ impl Shares {
     }
 
     /// Returns each pool on disk with the node's share, if it has one.
-    fn owned(&self) -> BTreeMap<PoolId, Option<PoolLimits>> {
+    fn owned_shares(&self) -> BTreeMap<PoolId, Option<PoolLimits>> {
         self.own.pools.iter().map(|pool| (pool.id, pool.share)).collect()
     }
 
     async fn write(&mut self, shared: &SharedAdmission, pools_version: u64, pools: Vec<OwnPool>) -> bool {
-        let before = self.owned();
-        let next = self.own.with(pools_version, pools);
+        let before = self.owned_shares();
+        let next = self.own.with_pools(pools_version, pools);
         let dir = self.dir.clone();
         let written = next.clone();
         let saved = tokio::task::spawn_blocking(move || written.save(&dir)).await;
@@ -127,19 +127,19 @@ impl Shares {
             return false;
         }
         self.own = next;
-        shared.with(|state| {
-            let now = self.owned();
+        shared.with_state(|state| {
+            let now = self.owned_shares();
             for &id in before.keys().filter(|id| !now.contains_key(id)) {
                 state.holder.set_mode(id, DegradedMode::FailClosed);
                 state.holder.set_share(clock_now(), id, None, self.own.permits_from());
             }
         });
-        self.take_up(shared);
+        self.apply_stored(shared);
         true
     }
 }
 
-fn pools_of_ledger(state: &State, node: NodeId) -> Vec<PoolFromLedger> {
+fn ledger_pools(state: &State, node: NodeId) -> Vec<PoolFromLedger> {
     let pools = state.pools(state.stamp()).into_iter().map(|pool| {
         let (share, version): (Option<PoolLimits>, _) = state.share(pool.id, node);
         let mode = pool.mode.unwrap_or_default();

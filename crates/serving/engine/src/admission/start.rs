@@ -1,10 +1,10 @@
 //! Admission startup: announces the node to the ledger, seeds the pools and settles the reservations of earlier
 //! incarnations.
 
-use super::restart_refunds::Past;
+use super::restart_refunds::PastUsage;
 use super::shares::Shares;
 use super::waiting::SharedAdmission;
-use super::{Admission, START_WITHIN};
+use super::{Admission, LEADER_WAIT_TIMEOUT};
 use base::clock;
 use futures_util::future::BoxFuture;
 use gateway_config::calendar::Calendar;
@@ -13,17 +13,17 @@ use ledger::entry::{Op, Outcome};
 use ledger::model::{DegradedMode, Incarnation, NodeId, PoolLimits, Windows};
 use ledger::policy;
 use raft::group::Role;
-use raft::upgrade::NotFinalized;
-use raft::{Group, Leader, Replica, Unproposed};
+use raft::upgrade::FinalizeError;
+use raft::{Group, Leader, ProposeError, Replica};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use store::usage::{Journal, LastLife};
+use store::usage::{Journal, PreviousRun};
 
 /// The retry interval for announcing the node while there is no leader. It starts after a failure, so distance cannot
 /// affect it.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The admission settings of this node.
 #[derive(Clone)]
@@ -45,14 +45,14 @@ pub struct Options {
     /// The directory in which the node stores its shares.
     pub data_dir: PathBuf,
     /// The configured pools. Each is created unless the ledger already has a pool with that name.
-    pub pools: Vec<Seed>,
+    pub pools: Vec<PoolSeed>,
     /// The calendar that defines quota windows.
     pub calendar: Calendar,
 }
 
 impl Options {
     /// Creates options from the configuration. The caller must fill in `node` and `life`.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         let scheduling = &config.scheduling;
         let discipline = match scheduling.policy {
             Policy::Strict => policy::Discipline::Strict,
@@ -76,18 +76,18 @@ impl Options {
             data_dir: PathBuf::new(),
             pools: seeds(config).collect(),
             // Configuration validation reports an unknown time zone before anything starts.
-            calendar: Calendar::of(&config.quotas.time_zone).unwrap_or_else(|_| Calendar::utc()),
+            calendar: Calendar::for_zone(&config.quotas.time_zone).unwrap_or_else(|_| Calendar::utc()),
         }
     }
 }
 
 /// Returns a seed for each configured pool and for each target that has its own limits.
-pub fn seeds(config: &Config) -> impl Iterator<Item = Seed> + '_ {
+pub fn seeds(config: &Config) -> impl Iterator<Item = PoolSeed> + '_ {
     let scheduling = &config.scheduling;
     config.pools().flat_map(move |(name, pool)| {
-        let of_pool = Seed {
+        let of_pool = PoolSeed {
             name: name.into(),
-            limits: scheduling.capacity_model.of(pool.limits()),
+            limits: scheduling.capacity_model.enforced_limits(pool.limits()),
             context: Some(pool.max_context_length).filter(|&context| context > 0),
             request_max: pool.request_max(),
             mode: pool.degraded_mode.or(scheduling.degraded_mode),
@@ -95,17 +95,17 @@ pub fn seeds(config: &Config) -> impl Iterator<Item = Seed> + '_ {
         };
         let of_target = |target: &Target| {
             let name = target.own_pool(name)?.into();
-            let limits = scheduling.capacity_model.of(target.limits());
-            Some(Seed { name, limits, context: None, is_target: true, ..of_pool.clone() })
+            let limits = scheduling.capacity_model.enforced_limits(target.limits());
+            Some(PoolSeed { name, limits, context: None, is_target: true, ..of_pool.clone() })
         };
-        let of_targets: Vec<Seed> = pool.targets.iter().filter_map(of_target).collect();
+        let of_targets: Vec<PoolSeed> = pool.targets.iter().filter_map(of_target).collect();
         std::iter::once(of_pool).chain(of_targets)
     })
 }
 
 /// A pool as defined in the configuration.
 #[derive(Clone, Debug)]
-pub struct Seed {
+pub struct PoolSeed {
     /// The pool's name.
     pub name: Arc<str>,
     /// The pool's limits.
@@ -166,14 +166,14 @@ impl Admission {
             };
             let enabled = options.enabled;
             let (sender, outcome) = tokio::sync::oneshot::channel();
-            let taking_part = take_part(shared.clone(), leader, options, journal.clone());
+            let taking_part = join_ledger(shared.clone(), leader, options, journal.clone());
             jobs.critical("admission-start", async move {
                 // Startup reports the error itself while it still waits.
                 if let Err(Err(error)) = sender.send(taking_part.await) {
                     tracing::error!(%error, "this node cannot admit requests");
                 }
             });
-            match tokio::time::timeout(START_WITHIN, outcome).await {
+            match tokio::time::timeout(LEADER_WAIT_TIMEOUT, outcome).await {
                 Ok(Ok(taken)) => taken?,
                 Ok(Err(_)) => return Err(StartError::Ledger("the admission startup task panicked".to_owned())),
                 // There is no leader yet. The node serves requests that need no lease, and joins as soon as a leader is
@@ -198,23 +198,23 @@ pub struct NodeLedger {
     /// The percentage of its part of a pool that a node may use while it has no contact with the cluster.
     pub share_percent: u8,
     /// The configured pools.
-    pub pools: Vec<Seed>,
+    pub pools: Vec<PoolSeed>,
 }
 
 /// Announces this incarnation to the ledger and enables admission on the node.
-async fn take_part(
+async fn join_ledger(
     shared: Arc<SharedAdmission>,
     leader: Leader,
     options: Options,
     journal: Journal,
 ) -> Result<(), StartError> {
     let incarnation = announce(&leader, &options).await?;
-    settle_earlier_lives(&leader, &options, &journal).await?;
+    settle_past_incarnations(&leader, &options, &journal).await?;
     seed(&leader, &options).await?;
     let stamp = leader.with_state(ledger::state::State::stamp);
     shared.node_up(options.node, incarnation, stamp);
-    shared.learn_pools();
-    shared.look_at_calendar();
+    shared.reload_pools();
+    shared.update_quota_windows();
     Ok(())
 }
 
@@ -232,19 +232,19 @@ async fn announce(leader: &Leader, options: &Options) -> Result<Incarnation, Sta
 /// usage. A request that was never sent is charged nothing, provided that the journal is complete. Each unfinished
 /// request then gets exactly one usage record. If the journal is incomplete, charges that match no recorded request get
 /// one `lost` record per pool.
-async fn settle_earlier_lives(leader: &Leader, options: &Options, journal: &Journal) -> Result<(), StartError> {
+async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &Journal) -> Result<(), StartError> {
     let recovered = journal.recover();
-    let charged = leader.with_state(|state| state.charged(options.node));
+    let charged = leader.with_state(|state| state.correctable_charges(options.node));
     let failed = |error: std::io::Error| StartError::Journal(error.to_string());
     let mut corrections = Vec::new();
     let mut losses = leader.with_state(|state| state.losses(options.node));
     let of_targets = options.pools.iter().filter(|seed| seed.is_target).map(|seed| &seed.name);
     let of_targets: BTreeSet<&Arc<str>> = of_targets.collect();
     losses.retain(|loss| !of_targets.contains(&loss.pool));
-    let past =
-        Past::read(journal, &recovered, &charged, &losses).map_err(|error| StartError::Journal(error.to_string()))?;
+    let past = PastUsage::read(journal, &recovered, &charged, &losses)
+        .map_err(|error| StartError::Journal(error.to_string()))?;
     for (incarnation, seq, charged) in charged {
-        let used = past.used(incarnation, seq, charged, recovered.is_whole);
+        let used = past.actual_spend(incarnation, seq, charged, recovered.is_whole);
         corrections.push(Op::Correct { node: options.node, incarnation, seq, used });
     }
     for ops in corrections.chunks(500) {
@@ -253,8 +253,8 @@ async fn settle_earlier_lives(leader: &Leader, options: &Options, journal: &Jour
     for left in &recovered.open {
         journal.write_off(&left.intent).map_err(failed)?;
     }
-    if recovered.last_life != LastLife::SameBoot {
-        for ((incarnation, pool), tokens) in past.unaccounted(&losses) {
+    if recovered.last_life != PreviousRun::SameBoot {
+        for ((incarnation, pool), tokens) in past.unaccounted_tokens(&losses) {
             tracing::warn!(
                 pool,
                 tokens,
@@ -268,14 +268,14 @@ async fn settle_earlier_lives(leader: &Leader, options: &Options, journal: &Jour
 
 /// Enables every feature that the initial members of a new cluster support. A new cluster has no data that an older
 /// build would need for a rollback.
-async fn begin_at_newest_level(leader: &Leader) {
+async fn enable_supported_features(leader: &Leader) {
     let is_new = leader.with_state(|state| state.windows() == Windows::default() && state.level() < ledger::LEVEL);
     if !is_new {
         return;
     }
     match leader.finalize().await {
         Ok(level) => tracing::debug!(level, "enabled all features that every node of the new cluster supports"),
-        Err(NotFinalized::Nothing { .. }) => {}
+        Err(FinalizeError::Nothing { .. }) => {}
         Err(error) => {
             tracing::warn!(%error, "failed to enable the newest features in the new cluster; run `gateway cluster upgrade finalize`");
         }
@@ -285,7 +285,7 @@ async fn begin_at_newest_level(leader: &Leader) {
 /// Creates the missing pools and the first quota windows in a new ledger. Usage that belongs to no window would be
 /// lost.
 async fn seed(leader: &Leader, options: &Options) -> Result<(), StartError> {
-    begin_at_newest_level(leader).await;
+    enable_supported_features(leader).await;
     let stamp = leader.stamp();
     let missing: Vec<Op> = leader.with_state(|state| {
         let mut missing = Vec::new();
@@ -319,7 +319,7 @@ pub fn mode_op(leader: &Leader, pool: &Arc<str>, mode: DegradedMode, share_perce
     Op::SetMode { pool: pool.clone(), mode, share_percent, owners }
 }
 
-impl Seed {
+impl PoolSeed {
     /// Returns the operation that creates the pool in the ledger with its limits.
     pub fn op(&self) -> Op {
         Op::SetPool { name: self.name.clone(), limits: self.limits, request_us_max: self.request_us_max() }
@@ -336,8 +336,8 @@ async fn propose(leader: &Leader, ops: Vec<Op>) -> Result<Vec<Outcome>, StartErr
     loop {
         match leader.propose(ops.clone()).await {
             Ok(outcomes) => return Ok(outcomes),
-            Err(Unproposed::Stopped(why)) => return Err(StartError::Ledger(why)),
-            Err(Unproposed::NotLeader { .. } | Unproposed::Indeterminate) => tokio::time::sleep(AGAIN).await,
+            Err(ProposeError::Stopped(why)) => return Err(StartError::Ledger(why)),
+            Err(ProposeError::NotLeader { .. } | ProposeError::Indeterminate) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }
@@ -354,7 +354,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let group = Group::start(Settings::new(dir.path(), 1), Replica::new()).await.unwrap();
         let journal = Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap();
-        let config = Options::of(&Config::default());
+        let config = Options::from_config(&Config::default());
         let options = Options { node: NodeId(1), life: 1, data_dir: dir.path().to_owned(), ..config };
         let (_admission, ledger) = Admission::start(group, options, &journal).await.unwrap();
         let shown = Calendar::utc().windows(clock::wall_us());

@@ -6,7 +6,7 @@ mod urgent;
 pub use queues::WaitingKey;
 
 use super::report_throttle::ReportedProviders;
-use super::{LimitOwner, Refusal, clock_now};
+use super::{LimitOwner, Rejection, clock_now};
 use crate::error::is_quota;
 use base::clock;
 use gateway_config::calendar::Calendar;
@@ -27,10 +27,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 /// The local polling interval while requests are queued.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The longest local polling interval while no requests are queued.
-const REST_MAX: Duration = Duration::from_millis(100);
+const IDLE_POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// The minimum `Retry-After` for a model at capacity. SDKs retry twice, and earlier retries would only find the same
 /// queue.
@@ -85,7 +85,7 @@ impl AdmissionState {
     }
 
     /// Registers pools without reading the ledger.
-    pub(crate) fn know(&mut self, pools_version: u64, pools: &[OwnPool]) {
+    pub(crate) fn register_pools(&mut self, pools_version: u64, pools: &[OwnPool]) {
         self.pools_version_min = pools_version;
         for pool in pools {
             self.names.insert(pool.name.clone(), pool.id);
@@ -93,12 +93,12 @@ impl AdmissionState {
         }
     }
 
-    fn estimate(&self, request: &Request, place: Option<WaitId>) -> (Dimension, Duration) {
+    fn estimate_wait(&self, request: &Request, place: Option<WaitId>) -> (Dimension, Duration) {
         let Estimate { wait_us, dimension } = self.holder.estimate(clock_now(), request, place);
         (dimension, Duration::from_micros(wait_us).max(RETRY_MIN))
     }
 
-    fn forget(&mut self, id: WaitId) -> Option<Waiter> {
+    fn remove_waiter(&mut self, id: WaitId) -> Option<Waiter> {
         let waiter = self.waiters.remove(&id)?;
         if let Entry::Occupied(mut depth) = self.depths.entry(waiter.at) {
             *depth.get_mut() -= 1;
@@ -118,7 +118,7 @@ impl SharedAdmission {
 
     pub(crate) fn new(queue_depth: usize, degraded_after: Duration, order: Config, calendar: Calendar) -> Arc<Self> {
         let mut holder = LeaseHolder::new(raft::rules());
-        holder.begin(clock_now(), u64::try_from(degraded_after.as_micros()).unwrap_or(u64::MAX), order);
+        holder.start(clock_now(), u64::try_from(degraded_after.as_micros()).unwrap_or(u64::MAX), order);
         let state = AdmissionState {
             holder,
             names: HashMap::new(),
@@ -147,7 +147,7 @@ impl SharedAdmission {
     }
 
     /// Runs `work` on the locked state, then sends any message that has become urgent.
-    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut AdmissionState) -> T) -> T {
+    pub(crate) fn with_state<T>(&self, work: impl FnOnce(&mut AdmissionState) -> T) -> T {
         let mut state = self.lock();
         let done = work(&mut state);
         self.send_urgent(&mut state);
@@ -189,7 +189,7 @@ impl SharedAdmission {
     }
 
     /// Returns the total number of grants that were possible only because of aging.
-    pub fn aged(&self) -> u64 {
+    pub fn aged_grants(&self) -> u64 {
         self.aged.load(Ordering::Relaxed)
     }
 
@@ -197,23 +197,23 @@ impl SharedAdmission {
     ///
     /// The caller still holds the lease holder's lock, so the leader's decision cannot arrive before the waiter is
     /// registered.
-    pub(crate) fn take_place(
+    pub(crate) fn enqueue(
         self: &Arc<Self>,
         state: &mut AdmissionState,
         id: WaitId,
         request: &Request,
         is_renewal: bool,
-    ) -> Result<QueuePlace, Refusal> {
-        if state.holder.is_hopeless(clock_now(), request) {
-            state.holder.leave(id);
-            return Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) });
+    ) -> Result<QueuePlace, Rejection> {
+        if state.holder.is_unservable(clock_now(), request) {
+            state.holder.cancel_wait(id);
+            return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) });
         }
         let at = (request.pool, request.priority.0);
         let is_full = state.depths.get(&at).is_some_and(|&depth| depth >= self.queue_depth) || self.queue_depth == 0;
         if is_full && !is_renewal {
-            state.holder.leave(id);
-            let (dimension, retry_after) = state.estimate(request, None);
-            return Err(Refusal::QueueFull { dimension, retry_after });
+            state.holder.cancel_wait(id);
+            let (dimension, retry_after) = state.estimate_wait(request, None);
+            return Err(Rejection::QueueFull { dimension, retry_after });
         }
         *state.depths.entry(at).or_default() += 1;
         let (sender, outcome) = oneshot::channel();
@@ -223,23 +223,23 @@ impl SharedAdmission {
 
     /// Processes a reply from the leader and wakes the affected requests.
     pub(crate) fn handle_reply(&self, reply: &Reply) {
-        let applied = self.applied();
-        self.with(|state| {
+        let applied = self.applied_index();
+        self.with_state(|state| {
             let now = clock_now();
             let mut outcomes = state.holder.set_applied(now, applied);
-            outcomes.extend(state.holder.reply(now, reply));
+            outcomes.extend(state.holder.handle_reply(now, reply));
             self.wake(state, outcomes);
         });
     }
 
     /// Returns the index of the last log entry that was applied to this node's copy of the ledger.
-    pub(super) fn applied(&self) -> u64 {
-        self.leader().map_or(0, |leader| leader.with_state(|state| state.at().index))
+    pub(super) fn applied_index(&self) -> u64 {
+        self.leader().map_or(0, |leader| leader.with_state(|state| state.last_applied().index))
     }
 
     pub(super) fn wake(&self, state: &mut AdmissionState, outcomes: Vec<(WaitId, WaitOutcome)>) {
         for (id, outcome) in outcomes {
-            let Some(waiter) = state.forget(id) else {
+            let Some(waiter) = state.remove_waiter(id) else {
                 discard(&mut state.holder, outcome);
                 continue;
             };
@@ -255,52 +255,52 @@ impl SharedAdmission {
     }
 
     /// Returns the degraded mode of each pool if the node is cut off from a majority, and `None` otherwise.
-    pub fn modes(&self) -> Option<Vec<DegradedMode>> {
+    pub fn degraded_modes(&self) -> Option<Vec<DegradedMode>> {
         let state = self.lock();
-        let is_cut_off = state.holder.is_cut_off(clock_now());
+        let is_cut_off = state.holder.is_partitioned(clock_now());
         is_cut_off.then(|| state.names.values().map(|&pool| state.holder.mode(pool)).collect())
     }
 
     /// Returns the degraded mode that each pool would use if the node were cut off.
-    pub fn modes_when_alone(&self) -> Vec<DegradedMode> {
+    pub fn modes_if_isolated(&self) -> Vec<DegradedMode> {
         let state = self.lock();
         state.names.values().map(|&pool| state.holder.mode(pool)).collect()
     }
 
     /// Returns whether the node has loaded all of these pools. Without a majority, a restarted node loads only the
     /// pools in its snapshot or its shares file, and rejects requests for the rest.
-    pub fn knows_pools<'a>(&self, mut pools: impl Iterator<Item = &'a str>) -> bool {
+    pub fn has_pools<'a>(&self, mut pools: impl Iterator<Item = &'a str>) -> bool {
         let state = self.lock();
         pools.all(|pool| state.pool(pool).is_some())
     }
 
     /// Returns the degraded mode of one pool if the node is cut off from a majority, and `None` otherwise.
-    pub fn mode(&self, pool: &str) -> Option<DegradedMode> {
+    pub fn degraded_mode(&self, pool: &str) -> Option<DegradedMode> {
         let state = self.lock();
         let mode = || state.pool(pool).map_or(DegradedMode::FailClosed, |id| state.holder.mode(id));
-        state.holder.is_cut_off(clock_now()).then(mode)
+        state.holder.is_partitioned(clock_now()).then(mode)
     }
 
     /// Builds the rejection for a tenant's limit, with the time until a retry might succeed.
-    pub(crate) fn refusal(&self, scope: Scope, dimension: Dimension, retry: Retry, in_: Duration) -> Refusal {
+    pub(crate) fn rejection(&self, scope: Scope, dimension: Dimension, retry: Retry, in_: Duration) -> Rejection {
         let retry_after = match retry {
             Retry::At(_) => in_.max(Duration::from_millis(1)),
             Retry::NextDay | Retry::NextMonth | Retry::NextWeek | Retry::Quarter(_) => {
-                self.calendar.until(retry, clock::wall_us()).unwrap_or(Duration::from_secs(60))
+                self.calendar.time_until_reset(retry, clock::wall_us()).unwrap_or(Duration::from_secs(60))
             }
             // The limit can be raised at any time.
             Retry::Ended if scope.kind != ScopeKind::Session => Duration::from_secs(86_400),
             Retry::OnRelease if is_quota(dimension) || scope.kind == ScopeKind::Session => {
-                return Refusal::Held { scope, dimension, retry_after: Duration::from_secs(1) };
+                return Rejection::Held { scope, dimension, retry_after: Duration::from_secs(1) };
             }
             Retry::OnRelease | Retry::Ended => Duration::from_secs(1),
-            Retry::Never(most) => return Refusal::NeverFits { dimension, most, of: LimitOwner::Caller(scope) },
+            Retry::Never(most) => return Rejection::NeverFits { dimension, most, of: LimitOwner::Caller(scope) },
         };
-        Refusal::Tenant { scope, dimension, retry_after, most: None, shortfall: None }
+        Rejection::Tenant { scope, dimension, retry_after, most: None, shortfall: None }
     }
 
     /// Passes the wall clock's current quota windows to the lease holder.
-    pub(crate) fn look_at_calendar(&self) {
+    pub(crate) fn update_quota_windows(&self) {
         let Some(leader) = self.leader() else { return };
         let shown = self.calendar.windows(clock::wall_us());
         // The first release has no quarter-hour windows, and supports slices for only some caller limits.
@@ -310,19 +310,19 @@ impl SharedAdmission {
         let mut state = self.lock();
         state.holder.set_windows(shown, ledger);
         if is_later {
-            state.holder.hold_all_kinds();
+            state.holder.enable_all_kinds();
         }
     }
 
     /// Returns how long the loop can sleep, unless the ledger's pools change.
-    pub(super) fn rest(&self) -> Duration {
+    pub(super) fn sleep_duration(&self) -> Duration {
         let state = self.lock();
         let now = clock_now();
         if !state.waiters.is_empty() {
-            return LOOK;
+            return POLL_INTERVAL;
         }
-        let due = state.holder.due(now).map(|due| Duration::from_micros(due.0.saturating_sub(now.0)));
-        due.unwrap_or(REST_MAX).clamp(LOOK, REST_MAX)
+        let due = state.holder.next_message_due(now).map(|due| Duration::from_micros(due.0.saturating_sub(now.0)));
+        due.unwrap_or(IDLE_POLL_INTERVAL_MAX).clamp(POLL_INTERVAL, IDLE_POLL_INTERVAL_MAX)
     }
 
     /// Admits the queued requests that the node can serve on its own, and rejects those that can no longer be served.
@@ -330,14 +330,14 @@ impl SharedAdmission {
         let now = clock_now();
         let served = state.holder.serve(now);
         self.wake(state, served);
-        for id in state.holder.give_up(now) {
+        for id in state.holder.evict_unservable(now) {
             // Dropping the sender signals to the request that no decision will arrive.
-            state.forget(id);
+            state.remove_waiter(id);
         }
     }
 
     /// Loads the pools' limits from this node's copy of the ledger if they have changed.
-    pub fn learn_pools(&self) {
+    pub fn reload_pools(&self) {
         let Some(leader) = self.leader() else { return };
         let (known, least) = {
             let state = self.lock();
@@ -346,30 +346,30 @@ impl SharedAdmission {
         let pools = leader.with_state(|state| {
             let version = state.pools_version();
             let is_new = known != Some(version) && version >= least;
-            is_new.then(|| (version, state.at().index, state.pools(state.stamp())))
+            is_new.then(|| (version, state.last_applied().index, state.pools(state.stamp())))
         });
         let Some((version, index, pools)) = pools else { return };
-        self.with(|state| {
+        self.with_state(|state| {
             state.pools_version = Some(version);
             state.names = pools.iter().map(|pool| (pool.name.clone(), pool.id)).collect();
             for pool in &pools {
                 state.holder.set_pool(pool.id, pool.terms);
                 if pool.provider.is_resting {
-                    state.holder.rest_pool(pool.id, index);
+                    state.holder.back_off_pool(pool.id, index);
                 }
             }
             for id in state.holder.retain_pools(|id| pools.binary_search_by_key(&id, |pool| pool.id).is_ok()) {
-                state.forget(id);
+                state.remove_waiter(id);
             }
             for id in state.holder.evict_oversized() {
-                state.forget(id);
+                state.remove_waiter(id);
             }
         });
     }
 
     pub(super) fn send_contact(&self, state: &mut AdmissionState) {
         if let Some(leader) = self.leader().filter(|_| state.open_batches == 0)
-            && let Some(contact) = state.holder.contact(clock_now())
+            && let Some(contact) = state.holder.next_message(clock_now())
         {
             leader.contact(contact);
         }
@@ -397,9 +397,9 @@ impl QueuePlace {
     /// Builds the rejection for a request that timed out in the queue.
     ///
     /// The request still has its place, so the estimate can use the leader's information about that place.
-    pub(crate) fn timeout(&self, request: &Request) -> Refusal {
-        let (dimension, retry_after) = self.shared.lock().estimate(request, Some(self.id));
-        Refusal::QueueTimeout { dimension, retry_after }
+    pub(crate) fn timeout_rejection(&self, request: &Request) -> Rejection {
+        let (dimension, retry_after) = self.shared.lock().estimate_wait(request, Some(self.id));
+        Rejection::QueueTimeout { dimension, retry_after }
     }
 }
 
@@ -410,9 +410,9 @@ impl Drop for QueuePlace {
         }
         let id = self.id;
         let outcome = &mut self.outcome;
-        self.shared.with(|state| {
-            state.forget(id);
-            state.holder.leave(id);
+        self.shared.with_state(|state| {
+            state.remove_waiter(id);
+            state.holder.cancel_wait(id);
             // Outcomes are sent under this lock, so any outcome that was sent has already arrived.
             if let Ok(outcome) = outcome.try_recv() {
                 discard(&mut state.holder, outcome);
@@ -424,7 +424,7 @@ impl Drop for QueuePlace {
 /// Releases a grant that no request is waiting for.
 fn discard(holder: &mut LeaseHolder, outcome: WaitOutcome) {
     if let WaitOutcome::Granted { ticket, .. } = outcome {
-        holder.give_back(ticket);
+        holder.release(ticket);
     }
 }
 
@@ -436,7 +436,7 @@ mod tests {
     use ledger::holder::Decision;
     use ledger::model::{BucketLimit, PoolLimits, Priority, Rate, Spend};
     use ledger::policy::Discipline;
-    use ledger::time::Boot;
+    use ledger::time::BootTime;
     use raft::group::{Peer, Settings};
     use raft::{Group, Replica};
     use std::net::TcpListener;
@@ -486,7 +486,7 @@ mod tests {
         };
         let (pool, incarnation) = tokio::time::timeout(SOON, begun).await.unwrap();
         shared.node_up(NodeId(1), incarnation, nodes[0].stamp());
-        shared.learn_pools();
+        shared.reload_pools();
         // The request needs more than half of the burst, so no node admits it in memory.
         let spend = Spend::tokens(600);
         let priority = Priority(5);
@@ -500,12 +500,12 @@ mod tests {
                 let Decision::Wait(id) = state.holder.admit(clock_now(), &request) else { panic!("it was admitted") };
                 // Drop the message that lists the request. The message is dated so late that the wait for its reply
                 // outlasts the test.
-                let late = Boot(clock_now().0 + 60_000_000);
-                if state.holder.contact(late).is_some_and(|contact| !contact.queued.is_empty()) {
-                    return Some(shared.take_place(&mut state, id, &request, false).unwrap());
+                let late = BootTime(clock_now().0 + 60_000_000);
+                if state.holder.next_message(late).is_some_and(|contact| !contact.queued.is_empty()) {
+                    return Some(shared.enqueue(&mut state, id, &request, false).unwrap());
                 }
                 // An earlier message has no reply yet, so the node would consider itself cut off at that time.
-                state.holder.leave(id);
+                state.holder.cancel_wait(id);
                 None
             };
             let lost = async {

@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 /// The fixed part of the extra wait that a cached prefix justifies. It is added to twice the expected wait at another
 /// target.
-const WORTH: Duration = Duration::from_secs(1);
+const CACHE_WAIT_ALLOWANCE: Duration = Duration::from_secs(1);
 
 /// Returns the indexes of a conversation's preferred targets: a faster target if switching is worthwhile, and then the
 /// home target.
-pub(super) fn first(
+pub(super) fn preferred_targets(
     pool: &Pool,
     conversation: Conversation,
     (turn, streamed, now): (usize, bool, Instant),
@@ -20,15 +20,15 @@ pub(super) fn first(
     let Some(number) = home(pool, conversation) else { return [None; 2] };
     let home = &pool.targets[number];
     // If the target has no recent responses, one request has to measure its latency.
-    let wait = home.responsiveness.expected(streamed, now).filter(|wait| *wait > WORTH);
+    let wait = home.responsiveness.expected_wait(streamed, now).filter(|wait| *wait > CACHE_WAIT_ALLOWANCE);
     let quicker = wait.and_then(|wait| {
         pool.rotation(turn).find(|&other| {
             let target = &pool.targets[other];
             // A conversation's reasoning blocks are signed for one provider account.
-            let is_like = other != number && target.account == home.account && !target.is_of_marketplace();
+            let is_like = other != number && target.account == home.account && !target.is_marketplace();
             let elsewhere = || {
                 let seen = &target.responsiveness;
-                seen.expected(streamed, now).or_else(|| seen.usual(streamed))
+                seen.expected_wait(streamed, now).or_else(|| seen.baseline(streamed))
             };
             is_like && elsewhere().is_some_and(|elsewhere| is_worth_leaving(wait, elsewhere))
         })
@@ -38,7 +38,7 @@ pub(super) fn first(
 
 /// Returns whether a conversation should leave its home target, given the expected waits at home and elsewhere.
 fn is_worth_leaving(home: Duration, elsewhere: Duration) -> bool {
-    home > 2 * elsewhere + WORTH
+    home > 2 * elsewhere + CACHE_WAIT_ALLOWANCE
 }
 
 /// Returns the target that last served the conversation on this node, or else the home target that every node computes
@@ -47,11 +47,11 @@ fn is_worth_leaving(home: Duration, elsewhere: Duration) -> bool {
 /// Of several new conversations with the same prefix, only the first goes to the home target. The others are load
 /// balanced, as are identical requests that a program sends repeatedly.
 fn home(pool: &Pool, Conversation { begun, answered }: Conversation) -> Option<usize> {
-    let known = pool.sticky_targets.of(begun);
+    let known = pool.sticky_targets.get(begun);
     match answered {
-        Some(answered) => pool.sticky_targets.of(answered).or(known).or_else(|| pool.home(begun)),
+        Some(answered) => pool.sticky_targets.get(answered).or(known).or_else(|| pool.home_target(begun)),
         None if known.is_some() => None,
-        None => pool.home(begun),
+        None => pool.home_target(begun),
     }
 }
 

@@ -1,17 +1,17 @@
 //! Chooses a request's next target. Each eligible target gets a rank, and the lowest rank wins. Ties go to the first
 //! target in the request's order.
 
-use super::{Attempts, ChosenTarget, Needs, RoutingPolicy, affinity, bar};
+use super::{Attempts, ChosenTarget, RoutingPolicy, TargetRequirements, affinity, keep_soonest_retry};
 use crate::circuits::CircuitStatus;
 use crate::error::Error;
-use crate::routing::pacing::Rest;
+use crate::routing::pacing::PacingDelay;
 use crate::routing::{Pool, Target};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The maximum number of times that a request is requeued after its provider has rate limited it.
-const REFUSED_MAX: u8 = 5;
+const REQUEUES_MAX: u8 = 5;
 
 /// The preference for a target. Earlier variants are preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,18 +31,18 @@ enum Rank {
 
 /// The state of an eligible target.
 #[derive(Clone, Copy, Debug)]
-struct Standing {
+struct CandidateState {
     was_called: bool,
     /// Whether the most recent failure was a rate limit from this target, and the request may queue for the target in
     /// the gateway.
     may_go_back: bool,
     is_silent: bool,
-    rest: Option<Rest>,
+    rest: Option<PacingDelay>,
 }
 
-impl Standing {
+impl CandidateState {
     /// Returns the target's rank, or `None` if the target must not be called.
-    fn rank(self, needs: Needs) -> Option<Rank> {
+    fn rank(self, needs: TargetRequirements) -> Option<Rank> {
         let may_wait = self.rest.is_none_or(|rest| needs.waits_here.is_some_and(|most| rest.lasts <= most));
         match (self.was_called, self.rest) {
             (false, _) if self.is_silent => Some(Rank::Silent),
@@ -56,7 +56,12 @@ impl Standing {
 
 impl Attempts {
     /// Chooses the next target of a pool.
-    pub fn choose(&mut self, pool: &Pool, routing_policy: &RoutingPolicy, needs: Needs) -> Option<ChosenTarget> {
+    pub fn choose(
+        &mut self,
+        pool: &Pool,
+        routing_policy: &RoutingPolicy,
+        needs: TargetRequirements,
+    ) -> Option<ChosenTarget> {
         if let Some(target) = self.only.clone() {
             let is_open = self.unfit.is_empty() && !self.has_called();
             return is_open.then_some(ChosenTarget {
@@ -71,7 +76,7 @@ impl Attempts {
         let retries = &routing_policy.retries;
         let is_retry = self.has_called();
         let too_late = self.deadline.is_some_and(|deadline| now >= deadline);
-        let waits_again = self.refused_by.filter(|_| needs.waits_here.is_some() && self.refused <= REFUSED_MAX);
+        let waits_again = self.refused_by.filter(|_| needs.waits_here.is_some() && self.refused <= REQUEUES_MAX);
         if too_late || is_retry && waits_again.is_none() && self.retries >= retries.max {
             return None;
         }
@@ -79,8 +84,8 @@ impl Attempts {
         let mut best = None::<(Rank, usize, Duration)>;
         let mut silent = None;
         for number in self.order(pool, now) {
-            let Some(standing) = self.standing(pool, number, routing_policy, needs, now) else { continue };
-            let standing = Standing { may_go_back: waits_again == Some(number), ..standing };
+            let Some(standing) = self.candidate_state(pool, number, routing_policy, needs, now) else { continue };
+            let standing = CandidateState { may_go_back: waits_again == Some(number), ..standing };
             let Some(rank) = standing.rank(needs) else { continue };
             let rest = standing.rest.map_or(Duration::ZERO, |rest| rest.lasts);
             let (may_go, wait) = match rank {
@@ -104,18 +109,18 @@ impl Attempts {
         // afterward. A request with no alternative goes to the unresponsive target as usual.
         let tries = silent.filter(|_| !is_retry && (rank == Some(Rank::Fresh) || !is_last_resort));
         let tried = tries.and_then(|number| {
-            let trial = pool.targets[number].responsiveness.try_alone(self.streamed, now)?;
+            let trial = pool.targets[number].responsiveness.try_start_trial(self.streamed, now)?;
             Some((number, Arc::new(trial)))
         });
         let (number, wait, trial) = match tried {
             Some((number, trial)) => (number, Duration::ZERO, Some(trial)),
             None => best.map(|(_, number, wait)| (number, wait, None))?,
         };
-        if is_retry && rank != Some(Rank::BackInQueue) && !pool.budget.take() {
+        if is_retry && rank != Some(Rank::BackInQueue) && !pool.budget.try_withdraw() {
             return None;
         }
         if !is_retry {
-            pool.budget.request();
+            pool.budget.deposit();
         }
         Some(ChosenTarget {
             target: pool.targets[number].clone(),
@@ -127,34 +132,35 @@ impl Attempts {
     }
 
     /// Returns the state of a target, or `None` if the target cannot serve this request or must not be called.
-    fn standing(
+    fn candidate_state(
         &mut self,
         pool: &Pool,
         number: usize,
         routing_policy: &RoutingPolicy,
-        needs: Needs,
+        needs: TargetRequirements,
         now: Instant,
-    ) -> Option<Standing> {
+    ) -> Option<CandidateState> {
         let target = &pool.targets[number];
-        if self.unfit.contains(&number) || !self.is_open_to(target, routing_policy, needs) {
+        if self.unfit.contains(&number) || !self.is_eligible(target, routing_policy, needs) {
             return None;
         }
         let was_called = self.called.contains(&number) && !self.replicas.has_another;
-        let is_silent = !was_called && self.has_choice(pool) && target.responsiveness.silence(now).is_some();
-        let rest = target.pace.rest(needs.tokens, now);
+        let is_silent = !was_called && self.has_choice(pool) && target.responsiveness.stall_duration(now).is_some();
+        let rest = target.pace.delay(needs.tokens, now);
         if let (false, false, Some(rest)) = (was_called, is_silent, rest) {
-            bar(&mut self.barred, Error::UpstreamBusy { retry_after: rest.lasts });
+            keep_soonest_retry(&mut self.barred, Error::UpstreamBusy { retry_after: rest.lasts });
         }
-        Some(Standing { was_called, may_go_back: false, is_silent, rest })
+        Some(CandidateState { was_called, may_go_back: false, is_silent, rest })
     }
 
     /// Returns the targets in the order in which the request tries them: the conversation's home target, the targets of
     /// the same account, and then the rotation.
     fn order<'a>(&mut self, pool: &'a Pool, now: Instant) -> impl Iterator<Item = usize> + use<'a> {
-        let turn = *self.turn.get_or_insert_with(|| pool.next_turn());
+        let turn = *self.turn.get_or_insert_with(|| pool.next_position());
         let at = (turn, self.streamed, now);
-        let homes = self.conversation.map_or([None; 2], |conversation| affinity::first(pool, conversation, at));
-        self.seals = self.conversation.and_then(|conversation| pool.accounts.as_ref()?.of(conversation));
+        let homes =
+            self.conversation.map_or([None; 2], |conversation| affinity::preferred_targets(pool, conversation, at));
+        self.seals = self.conversation.and_then(|conversation| pool.accounts.as_ref()?.get(conversation));
         let account = self.seals.as_ref().map(|seals| seals.of.clone());
         let is_of_account = move |number: &usize| account.is_some() && pool.targets[*number].account == account;
         homes.into_iter().flatten().chain(pool.rotation(turn).filter(is_of_account)).chain(pool.rotation(turn))
@@ -162,11 +168,11 @@ impl Attempts {
 
     /// Returns another eligible target of the pool that has not been called yet, for use when the chosen target has no
     /// capacity.
-    pub(super) fn beside(
+    pub(super) fn choose_alternative(
         &mut self,
         pool: &Pool,
         routing_policy: &RoutingPolicy,
-        needs: Needs,
+        needs: TargetRequirements,
         chosen: &ChosenTarget,
     ) -> Option<ChosenTarget> {
         let now = Instant::now();
@@ -174,11 +180,11 @@ impl Attempts {
         self.unfit.push(chosen.number);
         let number = pool.rotation(turn).find(|number| {
             let target = &pool.targets[*number];
-            let is_new = !self.unfit.contains(number) && !self.called.contains(number) && !target.is_of_marketplace();
+            let is_new = !self.unfit.contains(number) && !self.called.contains(number) && !target.is_marketplace();
             is_new
-                && self.is_open_to(target, routing_policy, needs)
-                && target.responsiveness.silence(now).is_none()
-                && target.pace.rest(needs.tokens, now).is_none()
+                && self.is_eligible(target, routing_policy, needs)
+                && target.responsiveness.stall_duration(now).is_none()
+                && target.pace.delay(needs.tokens, now).is_none()
         });
         if number.is_none() {
             self.unfit.pop();
@@ -193,31 +199,31 @@ impl Attempts {
     }
 
     /// Returns whether the target's region, its circuit breaker and the routing mode allow the request.
-    fn is_open_to(&mut self, target: &Target, routing_policy: &RoutingPolicy, needs: Needs) -> bool {
-        if let Some(outside) = self.outside(target) {
-            bar(&mut self.barred, outside);
+    fn is_eligible(&mut self, target: &Target, routing_policy: &RoutingPolicy, needs: TargetRequirements) -> bool {
+        if let Some(outside) = self.region_error(target) {
+            keep_soonest_retry(&mut self.barred, outside);
             return false;
         }
-        if let Some(why) = needs.bars_suppliers.filter(|_| target.is_of_marketplace()) {
-            bar(&mut self.barred, Error::NoSupplier { why: why.to_owned() });
+        if let Some(why) = needs.bars_suppliers.filter(|_| target.is_marketplace()) {
+            keep_soonest_retry(&mut self.barred, Error::NoSupplier { why: why.to_owned() });
             return false;
         }
         let is_same = target.wire(needs.wire).is_none_or(|wire| wire == needs.wire);
         if !routing_policy.mode.allows(is_same) {
             let message = format!(
                 "No target of this model can serve the request in the current routing mode: {}.",
-                routing_policy.mode.meaning()
+                routing_policy.mode.description()
             );
-            bar(&mut self.barred, Error::invalid("model", message));
+            keep_soonest_retry(&mut self.barred, Error::invalid("model", message));
             return false;
         }
-        if target.pace.is_without_credit(Instant::now()) {
-            bar(&mut self.barred, Error::UpstreamWithoutCredit);
+        if target.pace.is_out_of_credit(Instant::now()) {
+            keep_soonest_retry(&mut self.barred, Error::UpstreamWithoutCredit);
             return false;
         }
         match routing_policy.circuits.status(&target.name) {
-            CircuitStatus::Open(retry_after) if !self.probes(&target.name) => {
-                bar(&mut self.barred, Error::CircuitOpen { retry_after });
+            CircuitStatus::Open(retry_after) if !self.is_probing(&target.name) => {
+                keep_soonest_retry(&mut self.barred, Error::CircuitOpen { retry_after });
                 false
             }
             _ => true,
@@ -232,33 +238,33 @@ mod tests {
 
     #[test]
     fn the_lowest_rank_is_called_first() {
-        let needs = |waits_here| Needs { wire: Wire::Chat, tokens: 1, waits_here, bars_suppliers: None };
-        let rest = |seconds, has_no_room| Some(Rest { lasts: Duration::from_secs(seconds), has_no_room });
-        let fresh = Standing { was_called: false, may_go_back: false, is_silent: false, rest: None };
-        let called = Standing { was_called: true, ..fresh };
-        let refused = Standing { may_go_back: true, ..called };
+        let needs = |waits_here| TargetRequirements { wire: Wire::Chat, tokens: 1, waits_here, bars_suppliers: None };
+        let rest = |seconds, has_no_room| Some(PacingDelay { lasts: Duration::from_secs(seconds), has_no_room });
+        let fresh = CandidateState { was_called: false, may_go_back: false, is_silent: false, rest: None };
+        let called = CandidateState { was_called: true, ..fresh };
+        let refused = CandidateState { may_go_back: true, ..called };
         for (what, standing, there, here) in [
             ("nothing speaks against it", fresh, Some(Rank::Fresh), Some(Rank::Fresh)),
-            ("it answers nobody", Standing { is_silent: true, ..fresh }, Some(Rank::Silent), Some(Rank::Silent)),
+            ("it answers nobody", CandidateState { is_silent: true, ..fresh }, Some(Rank::Silent), Some(Rank::Silent)),
             (
                 "it has refused others",
-                Standing { rest: rest(3, false), ..fresh },
+                CandidateState { rest: rest(3, false), ..fresh },
                 Some(Rank::Resting),
                 Some(Rank::Resting),
             ),
-            ("it has no room for a while", Standing { rest: rest(3, true), ..fresh }, None, Some(Rank::Resting)),
-            ("it has no room for long", Standing { rest: rest(30, true), ..fresh }, None, None),
+            ("it has no room for a while", CandidateState { rest: rest(3, true), ..fresh }, None, Some(Rank::Resting)),
+            ("it has no room for long", CandidateState { rest: rest(30, true), ..fresh }, None, None),
             ("it has failed", called, Some(Rank::SameAgain), Some(Rank::SameAgain)),
             ("it has refused this one", refused, Some(Rank::BackInQueue), Some(Rank::BackInQueue)),
             (
                 "it rests a while",
-                Standing { rest: rest(3, true), ..refused },
+                CandidateState { rest: rest(3, true), ..refused },
                 Some(Rank::SameAgain),
                 Some(Rank::BackInQueue),
             ),
             (
                 "it rests for long",
-                Standing { rest: rest(30, true), ..refused },
+                CandidateState { rest: rest(30, true), ..refused },
                 Some(Rank::SameAgain),
                 Some(Rank::SameAgain),
             ),

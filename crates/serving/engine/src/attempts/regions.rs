@@ -2,12 +2,12 @@
 
 use super::Attempts;
 use crate::error::Error;
-use crate::routing::{Place, Pools, ResolvedModel, Target};
+use crate::routing::{Pools, ResolvedModel, Target, TargetLocation};
 use std::sync::Arc;
 
 /// The regions that a request is restricted to.
 #[derive(Debug)]
-pub(super) struct Bound {
+pub(super) struct RegionRestriction {
     regions: Arc<[String]>,
     /// The model requested from the current pool. If the pool matches a pattern, this name can determine the regions to
     /// which a cloud provider forwards the request.
@@ -19,18 +19,18 @@ impl Attempts {
     ///
     /// Fallback models without such a target are removed. If none remain, a slow or busy target becomes the last
     /// resort, as for a model without fallbacks.
-    pub fn keep_within(&mut self, regions: &Arc<[String]>, found: &ResolvedModel, pools: &Pools) {
+    pub fn restrict_to_regions(&mut self, regions: &Arc<[String]>, found: &ResolvedModel, pools: &Pools) {
         let has_any =
-            |found: ResolvedModel| found.pool.targets.iter().any(|target| target.is_within(regions, &found.model));
+            |found: ResolvedModel| found.pool.targets.iter().any(|target| target.is_in_regions(regions, &found.model));
         let within = self.fallback.by_ref().filter(|model| pools.find(model).is_some_and(has_any));
         self.fallback = within.collect::<Vec<_>>().into_iter();
-        self.bound = Some(Box::new(Bound { regions: regions.clone(), model: found.model.clone() }));
+        self.bound = Some(Box::new(RegionRestriction { regions: regions.clone(), model: found.model.clone() }));
     }
 
     /// Returns the error for a target that is outside the allowed regions, or `None` if the target is allowed.
-    pub(super) fn outside(&self, target: &Target) -> Option<Error> {
-        let Bound { regions, model } = self.bound.as_deref()?;
-        (!target.is_within(regions, model)).then(|| Error::OutsideRegions { regions: regions.join(", ") })
+    pub(super) fn region_error(&self, target: &Target) -> Option<Error> {
+        let RegionRestriction { regions, model } = self.bound.as_deref()?;
+        (!target.is_in_regions(regions, model)).then(|| Error::OutsideRegions { regions: regions.join(", ") })
     }
 }
 
@@ -39,8 +39,9 @@ impl Target {
     ///
     /// Responses that the gateway generates itself always qualify. Marketplace suppliers are checked individually
     /// elsewhere.
-    pub fn is_within(&self, regions: &[String], asked: &Arc<str>) -> bool {
+    pub fn is_in_regions(&self, regions: &[String], asked: &Arc<str>) -> bool {
         let is_named = |region: &str| regions.iter().any(|named| named == region);
-        !matches!(self.place, Place::Http { .. }) || self.location.computes_in(&self.model_named(asked)).any(is_named)
+        !matches!(self.place, TargetLocation::Http { .. })
+            || self.location.processing_regions(&self.upstream_model(asked)).any(is_named)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The reason for a repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeat {
+pub enum ResendReason {
     /// The admission expired, or the circuit breaker opened, between getting the connection and sending.
     NewAdmission,
     /// The target closed an idle connection just as the request was sent.
@@ -17,8 +17,8 @@ pub enum Repeat {
     StreamRefused,
 }
 
-impl Repeat {
-    const fn most(self) -> u8 {
+impl ResendReason {
+    const fn limit(self) -> u8 {
         match self {
             // A node that is late more often than this is overloaded.
             Self::NewAdmission => 7,
@@ -33,27 +33,27 @@ impl Repeat {
 
 /// The number of times that one request was repeated, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Repeats([u8; 5]);
+pub struct ResendCounts([u8; 5]);
 
-impl Repeats {
-    pub fn allow(self, why: Repeat) -> bool {
-        self.0[why as usize] < why.most()
+impl ResendCounts {
+    pub fn can_resend(self, why: ResendReason) -> bool {
+        self.0[why as usize] < why.limit()
     }
 
     /// Returns whether the request was repeated for this reason.
-    pub fn has(self, why: Repeat) -> bool {
+    pub fn has_resent(self, why: ResendReason) -> bool {
         self.0[why as usize] > 0
     }
 
-    pub fn note(&mut self, why: Repeat) {
+    pub fn record(&mut self, why: ResendReason) {
         self.0[why as usize] += 1;
     }
 
     /// Returns the pause before the next repeat. A server that keeps rejecting streams is short of capacity, so the
     /// wait doubles.
-    pub fn backoff(self, why: Repeat) -> Duration {
+    pub fn backoff(self, why: ResendReason) -> Duration {
         match (why, self.0[why as usize]) {
-            (Repeat::StreamRefused, earlier @ 1..) => Duration::from_millis(25 << earlier),
+            (ResendReason::StreamRefused, earlier @ 1..) => Duration::from_millis(25 << earlier),
             _ => Duration::ZERO,
         }
     }

@@ -14,13 +14,13 @@ use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The bitrate that is assumed for a file without a duration: 16 kbit/s, the lowest common bitrate for speech.
-const BYTES_PER_MS_LEAST: u64 = 2;
+const BYTES_PER_MS_MIN: u64 = 2;
 
 /// The highest plausible bitrate for MP3 and AAC, 640 kbit/s.
 ///
-/// For other formats, `BYTES_PER_MS_MOST` corresponds to two 32-bit channels at 192 kHz. Videos have lower bitrates.
-const BYTES_PER_MS_PACKED: u64 = 80;
-const BYTES_PER_MS_MOST: u64 = 1_536;
+/// For other formats, `BYTES_PER_MS_MAX` corresponds to two 32-bit channels at 192 kHz. Videos have lower bitrates.
+const LOSSY_BYTES_PER_MS_MAX: u64 = 80;
+const BYTES_PER_MS_MAX: u64 = 1_536;
 
 /// The allowance for data other than audio, such as cover art.
 const OTHER_BYTES_MAX: u64 = 1 << 20;
@@ -32,68 +32,71 @@ const READS_MAX: u32 = 400_000;
 const READ_BYTES_MAX: usize = 16 << 20;
 
 /// The maximum size of a `WebM` file whose frames are scanned when its header has no duration.
-const WALKED_BYTES_MAX: u64 = 32 << 20;
+const SCANNED_BYTES_MAX: u64 = 32 << 20;
 
 /// The maximum duration of an Opus packet. Source: RFC 6716, 3.2.5.
 const FRAME_MS_MAX: f64 = 120.0;
 
 /// Returns the duration in milliseconds of the audio in the byte range `at`, and whether it is an estimate. This
 /// function blocks.
-pub(super) fn length(file: &File, at: Range<u64>) -> (u64, bool) {
+pub(super) fn duration_ms(file: &File, at: Range<u64>) -> (u64, bool) {
     let bytes = at.end - at.start;
     let reads = Cell::new(0);
-    let part = || BufReader::with_capacity(1 << 10, Part { file, at: at.clone(), place: 0, reads: &reads });
+    let part = || BufReader::with_capacity(1 << 10, RangeReader { file, at: at.clone(), place: 0, reads: &reads });
     // Treat a parser panic on client input as a failure to parse.
-    let said = catch_unwind(AssertUnwindSafe(|| of_tags(part()).or_else(|| of_webm(part(), bytes)))).ok().flatten();
+    let said =
+        catch_unwind(AssertUnwindSafe(|| duration_from_tags(part()).or_else(|| duration_from_webm(part(), bytes))))
+            .ok()
+            .flatten();
     let said = said.filter(|_| reads.get() < READS_MAX);
     let can_be = |(milliseconds, most): &(u64, u64)| {
         *milliseconds > 0 && bytes <= milliseconds.saturating_mul(*most).saturating_add(OTHER_BYTES_MAX)
     };
-    said.filter(can_be).map_or((bytes.div_ceil(BYTES_PER_MS_LEAST), true), |(milliseconds, _)| (milliseconds, false))
+    said.filter(can_be).map_or((bytes.div_ceil(BYTES_PER_MS_MIN), true), |(milliseconds, _)| (milliseconds, false))
 }
 
 /// Returns the duration in milliseconds and the format's maximum number of bytes per millisecond.
-fn of_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
+fn duration_from_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     let options = ParseOptions::new().read_tags(false).read_cover_art(false);
     let probe = Probe::new(part).options(options).guess_file_type().ok()?;
     let read = probe.read().ok()?;
     let of_head = read.properties().audio_bitrate();
     let most = match read.file_type() {
-        FileType::Mpeg | FileType::Aac | FileType::Opus | FileType::Vorbis => BYTES_PER_MS_PACKED,
+        FileType::Mpeg | FileType::Aac | FileType::Opus | FileType::Vorbis => LOSSY_BYTES_PER_MS_MAX,
         // A WAV header specifies the bitrate, and servers keep reading if the header understates the length.
-        FileType::Wav => of_head.map_or(BYTES_PER_MS_MOST, |kbit| u64::from(kbit) / 8 + 1),
-        _ => BYTES_PER_MS_MOST,
+        FileType::Wav => of_head.map_or(BYTES_PER_MS_MAX, |kbit| u64::from(kbit) / 8 + 1),
+        _ => BYTES_PER_MS_MAX,
     };
     Some((u64::try_from(read.properties().duration().as_millis()).ok()?, most))
 }
 
-/// Works like `of_tags` for `WebM`. Browser recordings have no duration in their header, so the frame timestamps are
+/// Works like `duration_from_tags` for `WebM`. Browser recordings have no duration in their header, so the frame timestamps are
 /// used.
-fn of_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
+fn duration_from_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
     let mut read = MatroskaFile::open(part).ok()?;
     let ms_per_tick = read.info().timestamp_scale().get() as f64 / 1e6;
     if let Some(ticks) = read.info().duration() {
-        return Some(((ticks * ms_per_tick).ceil() as u64, BYTES_PER_MS_MOST));
+        return Some(((ticks * ms_per_tick).ceil() as u64, BYTES_PER_MS_MAX));
     }
     let mut frame = Frame::default();
     let mut last_ms = 0.0_f64;
     let mut frames = 0.0;
-    while bytes <= WALKED_BYTES_MAX && read.next_frame(&mut frame).ok()? {
+    while bytes <= SCANNED_BYTES_MAX && read.next_frame(&mut frame).ok()? {
         (last_ms, frames) = (last_ms.max(frame.timestamp as f64 * ms_per_tick), frames + 1.0);
     }
     let frame_ms = (last_ms / (frames - 1.0)).min(FRAME_MS_MAX);
-    (last_ms > 0.0).then(|| ((last_ms + frame_ms).ceil() as u64, BYTES_PER_MS_MOST))
+    (last_ms > 0.0).then(|| ((last_ms + frame_ms).ceil() as u64, BYTES_PER_MS_MAX))
 }
 
 /// A reader that presents a byte range of a file as a whole file.
-struct Part<'a> {
+struct RangeReader<'a> {
     file: &'a File,
     at: Range<u64>,
     place: u64,
     reads: &'a Cell<u32>,
 }
 
-impl Read for Part<'_> {
+impl Read for RangeReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.reads.set(self.reads.get().saturating_add(1));
         if self.reads.get() >= READS_MAX || into.len() > READ_BYTES_MAX {
@@ -107,7 +110,7 @@ impl Read for Part<'_> {
     }
 }
 
-impl Seek for Part<'_> {
+impl Seek for RangeReader<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let place = match to {
             SeekFrom::Start(place) => Some(place),
@@ -137,7 +140,7 @@ mod tests {
         let all = [&head[..], b"\x18\x53\x80\x67", &UNKNOWN_SIZE, segment].concat();
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&all).unwrap();
-        length(&file, 0..all.len() as u64)
+        duration_ms(&file, 0..all.len() as u64)
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! connection error instead of the response. The rest of the body is therefore read and discarded. Source: RFC 9112,
 //! 9.6.
 
-use super::patience;
+use super::chunk_deadline;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
@@ -17,20 +17,20 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// The maximum time without receiving data while a body is drained.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum time that a body waits for its turn to be drained.
-const TURN_MAX: Duration = Duration::from_secs(60);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum number of bytes that are discarded from one body.
 const BYTES_MAX: u64 = 1 << 30;
 
 /// The limit on bodies that are drained concurrently, because each needs a buffer. A client that reads while it writes
 /// gets its response without waiting for a turn.
-static TURNS: Semaphore = Semaphore::const_new(256);
+static DRAIN_PERMITS: Semaphore = Semaphore::const_new(256);
 
 /// A request body whose unread remainder is drained when it is dropped.
-pub struct WatchedBody {
+pub struct DrainOnDropBody {
     /// The wrapped body, or `None` after it has ended.
     body: Option<Incoming>,
     /// Whether the client is waiting for `100 Continue` before it sends the body. Such a client gets the final response
@@ -38,13 +38,13 @@ pub struct WatchedBody {
     waits: bool,
 }
 
-impl WatchedBody {
+impl DrainOnDropBody {
     pub fn new(body: Incoming, waits: bool) -> Self {
         Self { body: Some(body), waits }
     }
 }
 
-impl Body for WatchedBody {
+impl Body for DrainOnDropBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -67,21 +67,21 @@ impl Body for WatchedBody {
     }
 }
 
-impl Drop for WatchedBody {
+impl Drop for DrainOnDropBody {
     fn drop(&mut self) {
         let rest = self.body.take().filter(|body| !self.waits && !body.is_end_stream());
         if let (Some(rest), Ok(runtime)) = (rest, Handle::try_current()) {
-            runtime.spawn(forget(rest));
+            runtime.spawn(discard(rest));
         }
     }
 }
 
-async fn forget(mut rest: Incoming) {
-    let Ok(Ok(_turn)) = tokio::time::timeout(TURN_MAX, TURNS.acquire()).await else { return };
+async fn discard(mut rest: Incoming) {
+    let Ok(Ok(_turn)) = tokio::time::timeout(PERMIT_TIMEOUT, DRAIN_PERMITS.acquire()).await else { return };
     let began = Instant::now();
     let mut came = 0;
     while came < BYTES_MAX {
-        let frame = tokio::time::timeout_at(patience(began, SILENCE_MAX, came), rest.frame()).await;
+        let frame = tokio::time::timeout_at(chunk_deadline(began, IDLE_TIMEOUT, came), rest.frame()).await;
         let Ok(Some(Ok(frame))) = frame else { return };
         came += frame.data_ref().map_or(0, |data| data.len() as u64);
     }

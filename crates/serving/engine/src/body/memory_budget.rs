@@ -13,13 +13,13 @@ use std::time::Duration;
 
 /// The maximum size of a body that needs no reservation. Thousands of small bodies use less memory than a few large
 /// ones, and should keep being served.
-pub(super) const SMALL_MAX: usize = 16 << 10;
+pub(super) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
 /// By default, bodies can use `1 / PART` of the node's memory.
 ///
 /// The rest is needed because translating a request to another API format duplicates its bytes, and responses also use
 /// memory.
-const PART: u64 = 4;
+const MEMORY_DIVISOR: u64 = 4;
 
 /// The largest read buffer that a socket keeps between messages without a reservation.
 const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
@@ -28,10 +28,10 @@ const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
 type KeyId = [u8; 16];
 
 /// The length of the intervals in which freed memory is measured, in microseconds.
-const SPAN_US: u64 = 5_000_000;
+const MEASURE_INTERVAL_US: u64 = 5_000_000;
 
 /// The minimum and maximum `Retry-After` delay.
-const RETRY: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
+const RETRY_AFTER_RANGE: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 
 /// The memory budget for request bodies.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ struct FreedBytes {
 
 impl FreedBytes {
     fn add(&mut self, bytes: u64, now_us: u64) {
-        let span = now_us / SPAN_US;
+        let span = now_us / MEASURE_INTERVAL_US;
         if span != self.span {
             self.before = if span == self.span + 1 { self.now } else { 0 };
             (self.span, self.now) = (span, 0);
@@ -69,18 +69,18 @@ impl FreedBytes {
     }
 
     /// Estimates the time until `bytes` have been freed at the recent rate.
-    fn time_for(&mut self, bytes: u64, now_us: u64) -> Duration {
+    fn time_to_free(&mut self, bytes: u64, now_us: u64) -> Duration {
         self.add(0, now_us);
         let freed = self.before + self.now;
-        let us = SPAN_US + now_us % SPAN_US;
+        let us = MEASURE_INTERVAL_US + now_us % MEASURE_INTERVAL_US;
         let us = u128::from(bytes) * u128::from(us) / u128::from(freed.max(1));
-        Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX)).clamp(RETRY[0], RETRY[1])
+        Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX)).clamp(RETRY_AFTER_RANGE[0], RETRY_AFTER_RANGE[1])
     }
 }
 
 /// A memory reservation for a body, which is released on drop.
 #[derive(Debug)]
-pub struct HeldMemory {
+pub struct MemoryReservation {
     room: Arc<MemoryState>,
     key: KeyId,
     bytes: u64,
@@ -88,12 +88,12 @@ pub struct HeldMemory {
 
 /// The memory of a buffer that a message or a line is read into.
 #[derive(Debug)]
-pub struct ArrivingMemory {
-    held: HeldMemory,
+pub struct BufferReservation {
+    held: MemoryReservation,
     bytes: usize,
 }
 
-impl ArrivingMemory {
+impl BufferReservation {
     /// Records that `bytes` more bytes have arrived in the buffer.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ impl ArrivingMemory {
     pub fn fill_to(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes = bytes;
         let missing = bytes.saturating_sub(self.held.bytes as usize);
-        if bytes > SMALL_MAX && missing > 0 { self.held.grow(missing) } else { Ok(()) }
+        if bytes > SMALL_BODY_BYTES_MAX && missing > 0 { self.held.grow(missing) } else { Ok(()) }
     }
 
     /// Starts the next message. A socket's read buffer never shrinks, so a large one stays reserved until the socket
@@ -117,34 +117,34 @@ impl ArrivingMemory {
     pub fn restart(&mut self) {
         self.bytes = 0;
         if (1..=UNCOUNTED_BUFFER_MAX).contains(&self.held.bytes) {
-            self.held = HeldMemory { room: self.held.room.clone(), key: self.held.key, bytes: 0 };
+            self.held = MemoryReservation { room: self.held.room.clone(), key: self.held.key, bytes: 0 };
         }
     }
 }
 
 impl BodyMemory {
     /// Creates an empty reservation for the data that arrives on an API key's socket.
-    pub fn arriving(&self, key: KeyId) -> ArrivingMemory {
-        ArrivingMemory { held: HeldMemory { room: self.0.clone(), key, bytes: 0 }, bytes: 0 }
+    pub fn buffer_reservation(&self, key: KeyId) -> BufferReservation {
+        BufferReservation { held: MemoryReservation { room: self.0.clone(), key, bytes: 0 }, bytes: 0 }
     }
 
     /// Creates a budget of `most_mb` MiB. If `most_mb` is 0, the budget is a fraction of the memory that the process
     /// can use.
     pub(crate) fn new(most_mb: u64) -> Self {
         let most = match most_mb {
-            0 => memory_limit::memory().map_or(u64::MAX, |memory| memory / PART),
+            0 => memory_limit::limit_bytes().map_or(u64::MAX, |memory| memory / MEMORY_DIVISOR),
             most_mb => most_mb << 20,
         };
         Self(Arc::new(MemoryState { most, taken: Mutex::default() }))
     }
 
     /// Returns the size of the largest body that can ever fit, which is the limit for one API key.
-    pub(crate) fn largest(&self) -> usize {
+    pub(crate) fn body_bytes_max(&self) -> usize {
         usize::try_from(self.0.most / 2).unwrap_or(usize::MAX)
     }
 
     /// Returns the number of reserved bytes.
-    pub fn taken(&self) -> u64 {
+    pub fn reserved_bytes(&self) -> u64 {
         self.0.taken.lock().all
     }
 
@@ -152,8 +152,8 @@ impl BodyMemory {
     ///
     /// # Errors
     /// Returns [`Error::NoMemory`] with a retry delay if there is not enough memory.
-    pub(super) fn take(&self, key: KeyId, bytes: usize) -> Result<HeldMemory, Error> {
-        let mut held = HeldMemory { room: self.0.clone(), key, bytes: 0 };
+    pub(super) fn acquire(&self, key: KeyId, bytes: usize) -> Result<MemoryReservation, Error> {
+        let mut held = MemoryReservation { room: self.0.clone(), key, bytes: 0 };
         held.grow(bytes)?;
         Ok(held)
     }
@@ -163,46 +163,46 @@ impl BodyMemory {
     /// # Errors
     /// Returns [`Error::NeedsTooMuchMemory`] if the amount can never fit, and [`Error::NoMemory`] if it does not fit
     /// now.
-    pub fn reserve(&self, key: KeyId, bytes: usize) -> Result<Option<HeldMemory>, Error> {
-        if bytes <= SMALL_MAX {
+    pub fn reserve(&self, key: KeyId, bytes: usize) -> Result<Option<MemoryReservation>, Error> {
+        if bytes <= SMALL_BODY_BYTES_MAX {
             return Ok(None);
         }
         self.check_fits(bytes)?;
-        self.take(key, bytes).map(Some)
+        self.acquire(key, bytes).map(Some)
     }
 
     pub(super) fn check_fits(&self, needed: usize) -> Result<(), Error> {
-        let limit = self.largest();
+        let limit = self.body_bytes_max();
         if needed > limit { Err(Error::NeedsTooMuchMemory { needed, limit }) } else { Ok(()) }
     }
 
     /// Counts memory that is used whether or not the budget has room. New requests are rejected until it is released.
-    pub(super) fn overdraw(&self, key: KeyId, bytes: usize) -> HeldMemory {
+    pub(super) fn overdraw(&self, key: KeyId, bytes: usize) -> MemoryReservation {
         let bytes = bytes as u64;
         let mut taken = self.0.taken.lock();
         taken.all += bytes;
         *taken.by_key.entry(key).or_default() += bytes;
-        HeldMemory { room: self.0.clone(), key, bytes }
+        MemoryReservation { room: self.0.clone(), key, bytes }
     }
 
     /// Reserves memory for a body that was assembled from other bodies. The reservation lasts as long as any reference
     /// to the bytes.
     ///
     /// # Errors
-    /// Returns the same errors as [`Self::take`].
-    pub fn own(&self, key: KeyId, body: Vec<u8>) -> Result<Bytes, Error> {
-        if body.len() <= SMALL_MAX {
+    /// Returns the same errors as [`Self::acquire`].
+    pub fn track_body(&self, key: KeyId, body: Vec<u8>) -> Result<Bytes, Error> {
+        if body.len() <= SMALL_BODY_BYTES_MAX {
             return Ok(body.into());
         }
-        Ok(self.take(key, body.len())?.over(body))
+        Ok(self.acquire(key, body.len())?.attach_to(body))
     }
 }
 
-impl HeldMemory {
+impl MemoryReservation {
     /// Increases the reservation by `bytes`.
     ///
     /// # Errors
-    /// Returns the same errors as [`BodyMemory::take`].
+    /// Returns the same errors as [`BodyMemory::acquire`].
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes as u64;
         let most = self.room.most;
@@ -212,7 +212,7 @@ impl HeldMemory {
         let is_of_key = all <= most;
         let missing = all.saturating_sub(most).max(of_key.saturating_sub(most.saturating_sub(all)));
         if missing > 0 {
-            let retry_after = taken.freed.time_for(missing, base::clock::boot_us());
+            let retry_after = taken.freed.time_to_free(missing, base::clock::boot_us());
             return Err(Error::NoMemory { is_of_key, retry_after });
         }
         (taken.all, self.bytes) = (all, self.bytes + more);
@@ -221,12 +221,12 @@ impl HeldMemory {
     }
 
     /// Wraps `bytes` so that this reservation lasts as long as any reference to them.
-    pub fn over(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+    pub fn attach_to(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         Bytes::from_owner(OwnedBytes { bytes, _held: self })
     }
 }
 
-impl Drop for HeldMemory {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         let mut taken = self.room.taken.lock();
         taken.all -= self.bytes;
@@ -242,7 +242,7 @@ impl Drop for HeldMemory {
 
 struct OwnedBytes<T> {
     bytes: T,
-    _held: HeldMemory,
+    _held: MemoryReservation,
 }
 
 impl<T: AsRef<[u8]>> AsRef<[u8]> for OwnedBytes<T> {
@@ -262,48 +262,48 @@ mod tests {
         let room = BodyMemory::new(8);
         let one = [1; 16];
         let other = [2; 16];
-        let mut held: Vec<HeldMemory> = (0..4).map(|_| room.take(one, MB).unwrap()).collect();
-        assert!(matches!(room.take(one, MB), Err(Error::NoMemory { is_of_key: true, .. })));
-        held.push(room.take(other, 2 * MB).unwrap());
-        assert!(matches!(room.take(other, MB), Err(Error::NoMemory { is_of_key: true, .. })));
-        assert!(matches!(room.take([3; 16], 3 * MB), Err(Error::NoMemory { is_of_key: false, .. })));
+        let mut held: Vec<MemoryReservation> = (0..4).map(|_| room.acquire(one, MB).unwrap()).collect();
+        assert!(matches!(room.acquire(one, MB), Err(Error::NoMemory { is_of_key: true, .. })));
+        held.push(room.acquire(other, 2 * MB).unwrap());
+        assert!(matches!(room.acquire(other, MB), Err(Error::NoMemory { is_of_key: true, .. })));
+        assert!(matches!(room.acquire([3; 16], 3 * MB), Err(Error::NoMemory { is_of_key: false, .. })));
         drop(held);
-        assert_eq!((room.taken(), room.0.taken.lock().by_key.len()), (0, 0));
-        assert!(room.take(one, room.largest()).is_ok());
+        assert_eq!((room.reserved_bytes(), room.0.taken.lock().by_key.len()), (0, 0));
+        assert!(room.acquire(one, room.body_bytes_max()).is_ok());
     }
 
     #[test]
     fn a_body_stays_reserved_while_any_slice_of_it_is_alive() {
         let room = BodyMemory::new(8);
-        let body = room.own([1; 16], vec![0; MB]).unwrap();
+        let body = room.track_body([1; 16], vec![0; MB]).unwrap();
         let piece = body.slice(5..9);
         drop(body);
-        assert_eq!(room.taken(), MB as u64);
+        assert_eq!(room.reserved_bytes(), MB as u64);
         drop(piece);
-        assert_eq!(room.taken(), 0);
+        assert_eq!(room.reserved_bytes(), 0);
     }
 
     #[test]
     fn a_large_read_buffer_stays_reserved_and_is_reused() {
         let room = BodyMemory::new(8);
-        let mut buffer = room.arriving([1; 16]);
+        let mut buffer = room.buffer_reservation([1; 16]);
         for (message, kept) in [(MB, 0), (3 * MB, 3 * MB), (10, 3 * MB), (3 * MB, 3 * MB)] {
             buffer.add(message).unwrap();
             buffer.restart();
-            assert_eq!(room.taken(), kept as u64);
+            assert_eq!(room.reserved_bytes(), kept as u64);
         }
         drop(buffer);
-        assert_eq!(room.taken(), 0);
+        assert_eq!(room.reserved_bytes(), 0);
     }
 
     #[test]
     fn the_wait_estimate_follows_the_recent_release_rate() {
         let mut freed = FreedBytes::default();
-        assert_eq!(freed.time_for(1_000, 7 * SPAN_US), RETRY[1], "nothing moves");
+        assert_eq!(freed.time_to_free(1_000, 7 * MEASURE_INTERVAL_US), RETRY_AFTER_RANGE[1], "nothing moves");
         for second in 0..10 {
-            freed.add(1_000, 7 * SPAN_US + second * 1_000_000);
+            freed.add(1_000, 7 * MEASURE_INTERVAL_US + second * 1_000_000);
         }
-        assert_eq!(freed.time_for(4_000, 9 * SPAN_US - 1), Duration::from_micros(3_999_999));
-        assert_eq!(freed.time_for(10, 9 * SPAN_US - 1), RETRY[0]);
+        assert_eq!(freed.time_to_free(4_000, 9 * MEASURE_INTERVAL_US - 1), Duration::from_micros(3_999_999));
+        assert_eq!(freed.time_to_free(10, 9 * MEASURE_INTERVAL_US - 1), RETRY_AFTER_RANGE[0]);
     }
 }

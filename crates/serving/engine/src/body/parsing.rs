@@ -4,11 +4,11 @@
 //! waits keeps only its bytes. Its translation later counts against the budget but is never rejected, because waiting
 //! requests that fill the budget would otherwise block each other. The number of threads bounds that overdraft.
 
-use super::memory_budget::{BodyMemory, HeldMemory, SMALL_MAX};
+use super::memory_budget::{BodyMemory, MemoryReservation, SMALL_BODY_BYTES_MAX};
 use crate::error::Error;
-use crate::off_reactor::pass_off_reactor;
+use crate::off_reactor::scan_off_reactor;
 use bytes::Bytes;
-use dialects::Pieces;
+use dialects::SegmentedBytes;
 use dialects::shape::{self, Input};
 
 /// The number of copies of a request's text during translation: in the hub, in the new body and in the retained parts
@@ -17,10 +17,10 @@ const TRANSLATION_COPIES: usize = 3;
 
 /// The memory that parsing a request takes. The default is a request that is too small to count.
 #[derive(Clone, Debug, Default)]
-pub struct ParsingCost(Option<Box<Account>>);
+pub struct ParsingCost(Option<Box<ParsingAccount>>);
 
 #[derive(Clone, Debug)]
-struct Account {
+struct ParsingAccount {
     memory: BodyMemory,
     key: [u8; 16],
     structure_bytes: usize,
@@ -30,7 +30,7 @@ struct Account {
 #[derive(Debug, Default)]
 pub struct ParsingMemory {
     cost: ParsingCost,
-    _reserved: Option<HeldMemory>,
+    _reserved: Option<MemoryReservation>,
 }
 
 impl ParsingMemory {
@@ -51,16 +51,16 @@ pub async fn reserve_for_parsing(
     input: Input,
     body: &Bytes,
 ) -> Result<ParsingMemory, Error> {
-    if body.len() <= SMALL_MAX {
+    if body.len() <= SMALL_BODY_BYTES_MAX {
         return Ok(ParsingMemory::default());
     }
-    let structure_bytes = Box::pin(pass_off_reactor(body, move |body| shape::check(input, body))).await??;
+    let structure_bytes = Box::pin(scan_off_reactor(body, move |body| shape::check(input, body))).await??;
     if structure_bytes > 0 {
         // The body is reserved already, so without this check a request that never fits would be told to retry.
         memory.check_fits(body.len() + structure_bytes)?;
     }
     let reserved = memory.reserve(key, structure_bytes)?;
-    let cost = ParsingCost(Some(Box::new(Account { memory: memory.clone(), key, structure_bytes })));
+    let cost = ParsingCost(Some(Box::new(ParsingAccount { memory: memory.clone(), key, structure_bytes })));
     Ok(ParsingMemory { cost, _reserved: reserved })
 }
 
@@ -74,11 +74,11 @@ impl ParsingCost {
     }
 
     /// Counts the bytes that `written` does not share with `body`, until `written` is sent or dropped.
-    pub fn count_written(&self, body: &[u8], written: &mut Pieces) {
+    pub fn count_written(&self, body: &[u8], written: &mut SegmentedBytes) {
         let Some(account) = &self.0 else { return };
         let bytes = written.unshared_len(body);
-        if bytes > SMALL_MAX {
-            written.map_last(|piece| account.memory.overdraw(account.key, bytes).over(piece));
+        if bytes > SMALL_BODY_BYTES_MAX {
+            written.map_last(|piece| account.memory.overdraw(account.key, bytes).attach_to(piece));
         }
     }
 }
@@ -98,19 +98,22 @@ mod tests {
         let reserve = async |body: &Bytes| reserve_for_parsing(&memory, [1; 16], Input::Conversation, body).await;
         let reserved = reserve(&body).await.unwrap();
         let cost = reserved.cost.clone();
-        let parsed = memory.taken();
+        let parsed = memory.reserved_bytes();
         assert!(parsed > 20 << 20, "{parsed}");
         assert!(matches!(reserve(&body).await, Err(Error::NoMemory { is_of_key: true, .. })));
-        assert!(cost.during_translation(&body, || memory.taken()) > 2 * parsed, "a translation is never rejected");
+        assert!(
+            cost.during_translation(&body, || memory.reserved_bytes()) > 2 * parsed,
+            "a translation is never rejected"
+        );
         drop(reserved);
         assert!(matches!(reserve(&messages(50_000)).await, Err(Error::NeedsTooMuchMemory { .. })));
 
-        let mut unchanged = Pieces::from(body.clone());
-        let mut translated = Pieces::from(Bytes::from(vec![b' '; 100_000]));
+        let mut unchanged = SegmentedBytes::from(body.clone());
+        let mut translated = SegmentedBytes::from(Bytes::from(vec![b' '; 100_000]));
         cost.count_written(&body, &mut unchanged);
         cost.count_written(&body, &mut translated);
-        assert_eq!(memory.taken(), 100_000);
+        assert_eq!(memory.reserved_bytes(), 100_000);
         drop(translated);
-        assert_eq!(memory.taken(), 0);
+        assert_eq!(memory.reserved_bytes(), 0);
     }
 }

@@ -4,15 +4,15 @@
 //! encoded as the parts that the provider will receive. They are stored in an unnamed temporary file that disappears
 //! with the request.
 
-use super::memory_budget::HeldMemory;
-use super::{BodyLimits, audio_duration, collect, patience, refuse_packed};
+use super::memory_budget::MemoryReservation;
+use super::{BodyLimits, audio_duration, chunk_deadline, collect, reject_compressed};
 use crate::error::Error;
 use crate::request_context::RequestContext;
 use crate::upstream::Files;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Route;
-use dialects::endpoints::{Attached, Kind, Sent, Unit, form_fields};
+use dialects::endpoints::{Attachments, EndpointKind, RequestEncoding, Unit, form_fields};
 use futures_util::Stream;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::Instant;
 
 /// The block size for disk reads and writes.
-const BLOCK: usize = 256 << 10;
+const BLOCK_BYTES: usize = 256 << 10;
 
 /// The maximum number of parts in a form. `FIELDS_BYTES_MAX` limits the size of everything except file contents.
 const PARTS_MAX: usize = 256;
@@ -46,10 +46,10 @@ pub struct Upload {
     bytes: u64,
     boundary: String,
     /// The properties of the files that are needed to calculate the cost.
-    pub attached: Attached,
+    pub attached: Attachments,
     /// A hash of the files' names, media types and contents.
     pub digest: [u8; 32],
-    _held: HeldMemory,
+    _held: MemoryReservation,
 }
 
 impl Upload {
@@ -60,12 +60,12 @@ impl Upload {
     }
 
     /// Encodes the fields of a JSON object as the form parts that precede the files.
-    pub fn fields(&self, object: &[u8]) -> Bytes {
+    pub fn encode_fields(&self, object: &[u8]) -> Bytes {
         let part = |(name, value): (String, String)| {
             format!(
                 "--{}\r\nContent-Disposition: form-data; name=\"{}\"\r\n\r\n{value}\r\n",
                 self.boundary,
-                plain(&name)
+                sanitize_name(&name)
             )
         };
         form_fields(object).into_iter().map(part).collect::<String>().into()
@@ -78,7 +78,7 @@ impl Files for Upload {
     }
 
     fn block_at(&self, at: u64) -> io::Result<Bytes> {
-        let mut block = vec![0; usize::try_from(self.bytes - at).unwrap_or(BLOCK).min(BLOCK)];
+        let mut block = vec![0; usize::try_from(self.bytes - at).unwrap_or(BLOCK_BYTES).min(BLOCK_BYTES)];
         self.file.read_exact_at(&mut block, at)?;
         Ok(block.into())
     }
@@ -95,12 +95,12 @@ pub async fn collect_any(
     body: Body,
     context: &mut RequestContext,
 ) -> Result<(Bytes, Option<Arc<Upload>>), Error> {
-    let kind = route.kind.filter(|kind| kind.sent == Sent::Form && context.body.is_none());
+    let kind = route.kind.filter(|kind| kind.sent == RequestEncoding::Form && context.body.is_none());
     let boundary = kind.and_then(|_| multer::parse_boundary(headers.get(CONTENT_TYPE)?.to_str().ok()?).ok());
     let Some((kind, boundary)) = kind.zip(boundary) else {
         return Ok((collect(limits, headers, body, context).await?, None));
     };
-    refuse_packed(headers)?;
+    reject_compressed(headers)?;
     let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if stated.is_some_and(|length| length > limits.upload_bytes_max) {
         return Err(Error::BodyTooLarge { limit: limits.upload_bytes_max });
@@ -114,24 +114,24 @@ pub async fn collect_any(
 
 async fn read(
     limits: &BodyLimits,
-    (kind, key): (&Kind, [u8; 16]),
+    (kind, key): (&EndpointKind, [u8; 16]),
     body: Body,
     boundary: String,
 ) -> Result<(Bytes, Upload), Error> {
     let unparsed = Arc::new(AtomicUsize::new(0));
     let mut form = Multipart::new(chunks(limits, limits.upload_bytes_max, body, unparsed.clone()), boundary);
-    let mut spool = Spool::begin(limits, key).await?;
+    let mut spool = Spool::create(limits, key).await?;
     let mut members = Vec::new();
     let mut room = FIELDS_BYTES_MAX;
-    while let Some(mut field) = form.next_field().await.map_err(broken_form)? {
+    while let Some(mut field) = form.next_field().await.map_err(multipart_error)? {
         let name = field.name().unwrap_or_default().to_owned();
         let is_file = field.file_name().is_some();
         room = room.checked_sub(name.len()).filter(|_| members.len() < PARTS_MAX).ok_or_else(too_many_fields)?;
         let mut text = Vec::new();
         if is_file {
-            spool.begin_file(&field);
+            spool.start_file(&field);
         }
-        while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
+        while let Some(chunk) = field.chunk().await.map_err(multipart_error)? {
             unparsed.store(0, Ordering::Relaxed);
             if is_file {
                 spool.add(&chunk).await?;
@@ -146,8 +146,8 @@ async fn read(
         };
         members.push(format!("{}:{value}", Value::from(name)));
     }
-    let fields = limits.memory.own(key, format!("{{{}}}", members.join(",")).into())?;
-    Ok((fields, spool.end(kind.unit == Unit::Second).await?))
+    let fields = limits.memory.track_body(key, format!("{{{}}}", members.join(",")).into())?;
+    Ok((fields, spool.finish(kind.unit == Unit::Second).await?))
 }
 
 /// Streams a body of up to `limit` bytes to a reader that buffers little of it. The reader must reset `unparsed` to 0
@@ -156,13 +156,13 @@ async fn read(
 /// # Errors
 /// Returns [`Error::BodyTooLarge`] if `Content-Length` exceeds the limit, and [`Error::Invalid`] if the body is
 /// compressed.
-pub fn large(
+pub fn stream_large_body(
     limits: &BodyLimits,
     limit: usize,
     (headers, body): (&HeaderMap, Body),
     unparsed: Arc<AtomicUsize>,
 ) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
-    refuse_packed(headers)?;
+    reject_compressed(headers)?;
     let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if stated.is_some_and(|length| length > limit) {
         return Err(Error::BodyTooLarge { limit });
@@ -182,7 +182,7 @@ fn chunks(
     futures_util::stream::try_unfold((body, 0, unparsed), move |(mut body, came, unparsed)| async move {
         // Yield, because the parser consumes all available chunks before it returns anything.
         tokio::task::yield_now().await;
-        let frame = tokio::time::timeout_at(patience(began, time_max, came as u64), body.frame()).await;
+        let frame = tokio::time::timeout_at(chunk_deadline(began, time_max, came as u64), body.frame()).await;
         let Some(frame) = frame.map_err(|_| Error::BodyTimeout)? else { return Ok(None) };
         let data = frame.map_err(|_| Error::BodyBroken)?.into_data().unwrap_or_default();
         let came = came + data.len();
@@ -190,21 +190,21 @@ fn chunks(
             return Err(Error::BodyTooLarge { limit });
         }
         if unparsed.fetch_add(data.len(), Ordering::Relaxed) > UNPARSED_MAX {
-            return Err(no_form());
+            return Err(invalid_form_error());
         }
         Ok(Some((data, (body, came, unparsed))))
     })
 }
 
 /// Converts a multipart parser error into a request error.
-pub fn broken_form(cause: multer::Error) -> Error {
+pub fn multipart_error(cause: multer::Error) -> Error {
     match cause {
         multer::Error::StreamReadFailed(cause) => cause.downcast::<Error>().map_or(Error::BodyBroken, |own| *own),
-        _ => no_form(),
+        _ => invalid_form_error(),
     }
 }
 
-fn no_form() -> Error {
+fn invalid_form_error() -> Error {
     Error::invalid(
         "Content-Type",
         "The request body is not valid multipart/form-data. Check that it is complete and uses the boundary given \
@@ -221,7 +221,7 @@ fn too_many_fields() -> Error {
 }
 
 /// Replaces the characters that would terminate a name in a part's header.
-fn plain(name: &str) -> String {
+fn sanitize_name(name: &str) -> String {
     name.replace(|letter: char| letter.is_control() || matches!(letter, '"' | '\\'), "_")
 }
 
@@ -235,11 +235,11 @@ struct Spool {
     written: u64,
     files: Vec<Range<u64>>,
     boundary: String,
-    held: HeldMemory,
+    held: MemoryReservation,
 }
 
 impl Spool {
-    async fn begin(limits: &BodyLimits, key: [u8; 16]) -> Result<Self, Error> {
+    async fn create(limits: &BodyLimits, key: [u8; 16]) -> Result<Self, Error> {
         let folder = limits.folder.clone();
         let file = blocking(move || tempfile::tempfile_in(folder)).await?;
         let mut chance = [0; 16];
@@ -251,7 +251,7 @@ impl Spool {
             written: 0,
             files: Vec::new(),
             boundary: hex::encode(chance),
-            held: limits.disk.take(key, 0)?,
+            held: limits.disk.acquire(key, 0)?,
         })
     }
 
@@ -263,14 +263,14 @@ impl Spool {
     ///
     /// Providers detect a file's format from its extension. The rest of the file name could identify a user, so it is
     /// not forwarded.
-    fn begin_file(&mut self, field: &Field<'_>) {
+    fn start_file(&mut self, field: &Field<'_>) {
         let ending = field.file_name().and_then(|name| name.rsplit_once('.')).map(|(_, ending)| ending);
         let ending =
             ending.filter(|ending| ending.len() <= 8 && ending.bytes().all(|byte| byte.is_ascii_alphanumeric()));
         let name = ending.map_or_else(|| "upload".to_owned(), |ending| format!("upload.{ending}"));
         let media_type = field.content_type().map_or("application/octet-stream", |media_type| media_type.essence_str());
         self.pending.extend(format!("--{}\r\n", self.boundary).bytes());
-        let field = plain(field.name().unwrap_or_default());
+        let field = sanitize_name(field.name().unwrap_or_default());
         self.put(format!("Content-Disposition: form-data; name=\"{field}\"; filename=\"{name}\"\r\nContent-Type: {media_type}\r\n\r\n").as_bytes());
         self.files.push(self.length()..self.length());
     }
@@ -282,7 +282,7 @@ impl Spool {
 
     async fn add(&mut self, chunk: &[u8]) -> Result<(), Error> {
         self.put(chunk);
-        if self.pending.len() >= BLOCK { self.write().await } else { Ok(()) }
+        if self.pending.len() >= BLOCK_BYTES { self.write().await } else { Ok(()) }
     }
 
     /// Finishes a file part and returns the JSON placeholder that represents the file among the fields.
@@ -310,15 +310,15 @@ impl Spool {
         Ok(())
     }
 
-    async fn end(mut self, are_recordings: bool) -> Result<Upload, Error> {
+    async fn finish(mut self, are_recordings: bool) -> Result<Upload, Error> {
         self.pending.extend(format!("--{}--\r\n", self.boundary).bytes());
         self.write().await?;
         let Self { disk, written: bytes, files, boundary, held, .. } = self;
         let (file, hash) = disk.ok_or(Error::Internal)?;
         blocking(move || {
-            let mut attached = Attached { files: files.len() as u64, ..Attached::default() };
+            let mut attached = Attachments { files: files.len() as u64, ..Attachments::default() };
             for at in files.into_iter().filter(|_| are_recordings) {
-                let (milliseconds, is_guessed) = audio_duration::length(&file, at);
+                let (milliseconds, is_guessed) = audio_duration::duration_ms(&file, at);
                 attached.milliseconds = attached.milliseconds.saturating_add(milliseconds);
                 attached.is_guessed |= is_guessed;
             }

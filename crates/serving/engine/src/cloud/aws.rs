@@ -3,9 +3,9 @@
 //!
 //! Source: botocore 1.45, `create_credential_resolver` in `credentials.py`, and the fetchers in `utils.py`.
 
-use super::signature::{Signed, body_hash};
-use super::token::{self, AwsKeys, Proof, Token, until};
-use super::token_client::{FORM, TokenClient, element, encoded, json, text, words};
+use super::signature::{SignableRequest, body_hash};
+use super::token::{self, AuthSecret, AwsKeys, Token, time_until};
+use super::token_client::{FORM, TokenClient, error_message, fetch_json, fetch_text, url_encode, xml_element};
 use gateway_config::{AwsProfile, CloudVariables, TokenService};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
@@ -17,44 +17,44 @@ const STS: &str = "AWS STS";
 /// The maximum length of a chain of source profiles.
 const SOURCES_MAX: u8 = 5;
 /// The addresses of the ECS and EKS agents. Apart from loopback, only these addresses can be called without TLS.
-const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
+const CONTAINER_AGENT_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
 
 /// The chain of credential sources, which are tried in order.
-pub(super) struct Chain<'a> {
+pub(super) struct CredentialChain<'a> {
     pub(super) client: &'a TokenClient,
     pub(super) variables: &'a CloudVariables,
     pub(super) region: &'a str,
 }
 
-impl Chain<'_> {
+impl CredentialChain<'_> {
     /// Returns the Bedrock API key if one is set and no role is requested, or else signing keys.
     pub(super) async fn for_bedrock(&self, role: Option<&str>) -> Result<Token, String> {
         match self.variables.get("AWS_BEARER_TOKEN_BEDROCK").filter(|_| role.is_none()) {
-            Some(key) => Ok(Token::new(Proof::Bearer(key.to_owned()), None)),
+            Some(key) => Ok(Token::new(AuthSecret::Bearer(key.to_owned()), None)),
             None => self.signing_keys(role).await,
         }
     }
 
     /// Returns keys that sign requests to any AWS service.
     pub(super) async fn signing_keys(&self, role: Option<&str>) -> Result<Token, String> {
-        let own = match self.of_environment() {
+        let own = match self.load_from_env() {
             Some(own) => own,
-            None => self.of_profile(None, SOURCES_MAX).await?,
+            None => self.load_from_profile(None, SOURCES_MAX).await?,
         };
         match role {
-            Some(role) => self.assume(&own, role, None).await,
+            Some(role) => self.assume_role(&own, role, None).await,
             None => Ok(own),
         }
     }
 
-    fn of_environment(&self) -> Option<Token> {
+    fn load_from_env(&self) -> Option<Token> {
         let get = |name| self.variables.get(name);
-        keys([get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN"), None])
+        token_from_keys([get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN"), None])
     }
 
     /// Resolves credentials from a profile. A `named` profile is the source of another profile, and must provide
     /// credentials itself without falling back to other sources.
-    async fn of_profile(&self, named: Option<&str>, sources_left: u8) -> Result<Token, String> {
+    async fn load_from_profile(&self, named: Option<&str>, sources_left: u8) -> Result<Token, String> {
         let variables = self.variables.clone();
         let name = named.map(str::to_owned);
         let profile = jobs::blocking::run(move || AwsProfile::read(&variables, name.as_deref())).await;
@@ -65,27 +65,29 @@ impl Chain<'_> {
             (profile, _) => profile.unwrap_or_default(),
         };
         let stored = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token", ""];
-        let stored = || keys(stored.map(|key| profile.get(key)));
+        let stored = || token_from_keys(stored.map(|key| profile.get(key)));
         if let Some(own) = stored().filter(|_| named.is_some()) {
             return Ok(own);
         }
         if let Some(role) = profile.get("role_arn").filter(|_| profile.get("web_identity_token_file").is_none()) {
             let source = match (profile.get("source_profile"), profile.get("credential_source")) {
-                (Some(name), _) if sources_left > 0 => Box::pin(self.of_profile(Some(name), sources_left - 1)).await?,
-                (None, Some("Environment")) => self.of_environment().ok_or("AWS_ACCESS_KEY_ID is not set")?,
-                (None, Some("EcsContainer" | "Ec2InstanceMetadata")) => self.of_platform().await?,
+                (Some(name), _) if sources_left > 0 => {
+                    Box::pin(self.load_from_profile(Some(name), sources_left - 1)).await?
+                }
+                (None, Some("Environment")) => self.load_from_env().ok_or("AWS_ACCESS_KEY_ID is not set")?,
+                (None, Some("EcsContainer" | "Ec2InstanceMetadata")) => self.load_from_platform().await?,
                 _ => return Err(format!("the AWS profile for role {role} has no source of credentials")),
             };
-            return self.assume(&source, role, profile.get("external_id")).await;
+            return self.assume_role(&source, role, profile.get("external_id")).await;
         }
         let get = |variable, key| self.variables.get(variable).filter(|_| named.is_none()).or(profile.get(key));
         if let Some(path) = get("AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file") {
             let role = get("AWS_ROLE_ARN", "role_arn")
                 .ok_or("web identity authentication requires a role; set AWS_ROLE_ARN")?;
-            let proof = token::read(path).await?;
-            let form = self.form("AssumeRoleWithWebIdentity", role, Some(("WebIdentityToken", &proof)));
-            let request = self.client.request(Method::POST, &self.sts()).header(CONTENT_TYPE, FORM).body(form);
-            return of_sts(&text(STS, request, &[&proof]).await?);
+            let proof = token::read_secret_file(path).await?;
+            let form = self.sts_form("AssumeRoleWithWebIdentity", role, Some(("WebIdentityToken", &proof)));
+            let request = self.client.request(Method::POST, &self.sts_url()).header(CONTENT_TYPE, FORM).body(form);
+            return parse_sts_response(&fetch_text(STS, request, &[&proof]).await?);
         }
         // Falling back to another source would give the gateway an identity that the operator did not intend.
         let other_ways = ["sso_session", "sso_start_url", "login_session", "credential_process"];
@@ -96,14 +98,14 @@ impl Chain<'_> {
                  export-credentials --format env`"
             )),
             (None, None) if named.is_some() => Err("the AWS source profile has no credentials".to_owned()),
-            (None, None) => self.of_platform().await,
+            (None, None) => self.load_from_platform().await,
         }
     }
 
-    async fn of_platform(&self) -> Result<Token, String> {
-        const WHO: &str = "the container credentials endpoint";
-        let Some(url) = self.variables.aws_container() else { return self.of_machine().await };
-        if !Url::parse(&url).is_ok_and(|url| url.scheme() == "https" || url.host_str().is_some_and(is_near)) {
+    async fn load_from_platform(&self) -> Result<Token, String> {
+        const CONTAINER_LABEL: &str = "the container credentials endpoint";
+        let Some(url) = self.variables.aws_container() else { return self.load_from_instance().await };
+        if !Url::parse(&url).is_ok_and(|url| url.scheme() == "https" || url.host_str().is_some_and(is_local_host)) {
             return Err(
                 "AWS_CONTAINER_CREDENTIALS_FULL_URI must use HTTPS, or point to a loopback address or the ECS \
                  or EKS agent"
@@ -111,74 +113,81 @@ impl Chain<'_> {
             );
         }
         let secret = match self.variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-            Some(path) => Some(token::read(path).await?),
+            Some(path) => Some(token::read_secret_file(path).await?),
             None => self.variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
         };
         let request =
             secret.iter().fold(self.client.get(&url), |request, secret| request.header(AUTHORIZATION, secret));
-        of_json(WHO, &json(WHO, request, secret.as_deref().as_slice()).await?)
+        parse_json_credentials(
+            CONTAINER_LABEL,
+            &fetch_json(CONTAINER_LABEL, request, secret.as_deref().as_slice()).await?,
+        )
     }
 
-    async fn of_machine(&self) -> Result<Token, String> {
-        const WHO: &str = "no AWS credentials were found in the environment or a profile, and the EC2 metadata service";
+    async fn load_from_instance(&self) -> Result<Token, String> {
+        const METADATA_LABEL: &str =
+            "no AWS credentials were found in the environment or a profile, and the EC2 metadata service";
         if self.variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|said| said.eq_ignore_ascii_case("true")) {
-            return Err(format!("{WHO} is disabled by AWS_EC2_METADATA_DISABLED"));
+            return Err(format!("{METADATA_LABEL} is disabled by AWS_EC2_METADATA_DISABLED"));
         }
         let service = self.variables.address(TokenService::AwsMetadata);
         let begin = self.client.request(Method::PUT, &format!("{service}/latest/api/token"));
-        let session = text(WHO, begin.header("x-aws-ec2-metadata-token-ttl-seconds", "21600"), &[]).await?;
+        let session =
+            fetch_text(METADATA_LABEL, begin.header("x-aws-ec2-metadata-token-ttl-seconds", "21600"), &[]).await?;
         let get = |role: &str| {
             let url = format!("{service}/latest/meta-data/iam/security-credentials/{role}");
             self.client.get(&url).header("x-aws-ec2-metadata-token", &session)
         };
-        let role = text(WHO, get(""), &[&session]).await?;
-        of_json(WHO, &json(WHO, get(&role), &[&session]).await?)
+        let role = fetch_text(METADATA_LABEL, get(""), &[&session]).await?;
+        parse_json_credentials(METADATA_LABEL, &fetch_json(METADATA_LABEL, get(&role), &[&session]).await?)
     }
 
-    async fn assume(&self, source: &Token, role: &str, external_id: Option<&str>) -> Result<Token, String> {
-        let form = self.form("AssumeRole", role, external_id.map(|id| ("ExternalId", id)));
-        let url = Url::parse(&self.sts()).map_err(|cause| format!("the {STS} URL is invalid: {cause}"))?;
+    async fn assume_role(&self, source: &Token, role: &str, external_id: Option<&str>) -> Result<Token, String> {
+        let form = self.sts_form("AssumeRole", role, external_id.map(|id| ("ExternalId", id)));
+        let url = Url::parse(&self.sts_url()).map_err(|cause| format!("the {STS} URL is invalid: {cause}"))?;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(FORM))]);
-        let signed = Signed { url: &url, region: self.region, service: "sts", body_hash: &body_hash(form.as_bytes()) };
+        let signed =
+            SignableRequest { url: &url, region: self.region, service: "sts", body_hash: &body_hash(form.as_bytes()) };
         source
             .proof
-            .put(&signed, &mut headers)
+            .authorize_post(&signed, &mut headers)
             .ok_or("the credentials contain characters that are not allowed in an HTTP header")?;
         let request = self.client.request(Method::POST, url.as_str()).headers(headers).body(form);
-        of_sts(&text(STS, request, &[source.proof.sent()]).await?)
+        parse_sts_response(&fetch_text(STS, request, &[source.proof.sent_secret()]).await?)
     }
 
-    fn sts(&self) -> String {
+    fn sts_url(&self) -> String {
         self.variables.address(TokenService::AwsSts { region: self.region }) + "/"
     }
 
-    fn form(&self, action: &str, role: &str, more: Option<(&str, &str)>) -> String {
+    fn sts_form(&self, action: &str, role: &str, more: Option<(&str, &str)>) -> String {
         let session = self.variables.get("AWS_ROLE_SESSION_NAME").unwrap_or("tokligence-gateway");
         let fields = [("Action", action), ("Version", "2011-06-15"), ("RoleArn", role), ("RoleSessionName", session)];
-        encoded(&[&fields, more.as_slice()].concat())
+        url_encode(&[&fields, more.as_slice()].concat())
     }
 }
 
-fn is_near(host: &str) -> bool {
+fn is_local_host(host: &str) -> bool {
     let is_loopback = host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    is_loopback || host == "localhost" || AGENTS.contains(&host)
+    is_loopback || host == "localhost" || CONTAINER_AGENT_HOSTS.contains(&host)
 }
 
 /// Builds a token from an access key ID, a secret key, an optional session token and an optional expiration time.
-fn keys([id, secret, session, end]: [Option<&str>; 4]) -> Option<Token> {
+fn token_from_keys([id, secret, session, end]: [Option<&str>; 4]) -> Option<Token> {
     let keys = AwsKeys { id: id?.to_owned(), secret: secret?.to_owned(), session: session.map(str::to_owned) };
-    Some(Token::new(Proof::Keys(keys), end.and_then(until)))
+    Some(Token::new(AuthSecret::Keys(keys), end.and_then(time_until)))
 }
 
-fn of_sts(xml: &str) -> Result<Token, String> {
-    let found = ["AccessKeyId", "SecretAccessKey", "SessionToken", "Expiration"].map(|name| element(xml, name));
-    keys(found).ok_or_else(|| format!("{STS} returned no credentials"))
+fn parse_sts_response(xml: &str) -> Result<Token, String> {
+    let found = ["AccessKeyId", "SecretAccessKey", "SessionToken", "Expiration"].map(|name| xml_element(xml, name));
+    token_from_keys(found).ok_or_else(|| format!("{STS} returned no credentials"))
 }
 
 /// Parses credentials from a JSON response. The metadata service can return status 200 without any credentials.
-fn of_json(who: &str, answer: &Value) -> Result<Token, String> {
-    keys(["AccessKeyId", "SecretAccessKey", "Token", "Expiration"].map(|name| answer[name].as_str())).ok_or_else(|| {
-        let said = serde_json::json!({ "Code": answer["Code"], "Message": answer["Message"] });
-        format!("{who} returned no credentials: {}", words(&said.to_string(), &[]))
-    })
+fn parse_json_credentials(who: &str, answer: &Value) -> Result<Token, String> {
+    token_from_keys(["AccessKeyId", "SecretAccessKey", "Token", "Expiration"].map(|name| answer[name].as_str()))
+        .ok_or_else(|| {
+            let said = serde_json::json!({ "Code": answer["Code"], "Message": answer["Message"] });
+            format!("{who} returned no credentials: {}", error_message(&said.to_string(), &[]))
+        })
 }

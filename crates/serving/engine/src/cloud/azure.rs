@@ -6,7 +6,7 @@
 
 use super::jwt;
 use super::token::{self, Token, now_s};
-use super::token_client::{TokenClient, encoded, json};
+use super::token_client::{TokenClient, fetch_json, url_encode};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use gateway_config::{CloudVariables, TokenService};
@@ -24,25 +24,25 @@ pub(super) async fn token(
     role: Option<&str>,
     scope: &str,
 ) -> Result<Token, String> {
-    const WHO: &str = "Microsoft Entra ID";
+    const ENTRA_LABEL: &str = "Microsoft Entra ID";
     let id = role.or(variables.get("AZURE_CLIENT_ID"));
     let Some((tenant, id)) = variables.get("AZURE_TENANT_ID").zip(id) else {
-        return managed(client, variables, id, scope).await;
+        return managed_identity_token(client, variables, id, scope).await;
     };
     let url = format!("{}/{tenant}/oauth2/v2.0/token", variables.address(TokenService::AzureEntra));
     let (field, secret) = if let Some(secret) = variables.get("AZURE_CLIENT_SECRET") {
         ("client_secret", secret.to_owned())
     } else if let Some(path) = variables.get("AZURE_CLIENT_CERTIFICATE_PATH") {
         let unfit = || format!("{path} must contain a certificate and its unencrypted RSA private key in PEM format");
-        ("client_assertion", assertion(&token::read(path).await?, id, &url).ok_or_else(unfit)?)
+        ("client_assertion", assertion(&token::read_secret_file(path).await?, id, &url).ok_or_else(unfit)?)
     } else if let Some(path) = variables.get("AZURE_FEDERATED_TOKEN_FILE") {
-        ("client_assertion", token::read(path).await?)
+        ("client_assertion", token::read_secret_file(path).await?)
     } else {
-        return managed(client, variables, Some(id), scope).await;
+        return managed_identity_token(client, variables, Some(id), scope).await;
     };
     let mut form = vec![("grant_type", "client_credentials"), ("client_id", id), ("scope", scope), (field, &secret)];
     form.extend((field == "client_assertion").then_some(("client_assertion_type", ASSERTION)));
-    Token::of_oauth(WHO, &json(WHO, client.form(&url, &form), &[&secret]).await?)
+    Token::from_oauth(ENTRA_LABEL, &fetch_json(ENTRA_LABEL, client.form(&url, &form), &[&secret]).await?)
 }
 
 fn assertion(pem: &str, id: &str, url: &str) -> Option<String> {
@@ -51,20 +51,21 @@ fn assertion(pem: &str, id: &str, url: &str) -> Option<String> {
     let once = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
     let now = now_s();
     let claims = value!({ "jti": once, "aud": url, "iss": id, "sub": id, "nbf": now, "exp": now + 600 });
-    jwt::signed(pem, &ring::signature::RSA_PSS_SHA256, &header, &claims)
+    jwt::sign(pem, &ring::signature::RSA_PSS_SHA256, &header, &claims)
 }
 
-async fn managed(
+async fn managed_identity_token(
     client: &TokenClient,
     variables: &CloudVariables,
     id: Option<&str>,
     scope: &str,
 ) -> Result<Token, String> {
-    const WHO: &str = "no Azure credentials were found in the environment, and the managed identity endpoint";
+    const MANAGED_IDENTITY_LABEL: &str =
+        "no Azure credentials were found in the environment, and the managed identity endpoint";
     let query = |version| {
         let mut fields = vec![("api-version", version), ("resource", scope.trim_end_matches("/.default"))];
         fields.extend(id.map(|id| ("client_id", id)));
-        encoded(&fields)
+        url_encode(&fields)
     };
     let secret = variables.get("IDENTITY_HEADER").filter(|_| variables.get("IDENTITY_SERVER_THUMBPRINT").is_none());
     let request = match (variables.first(&["IDENTITY_ENDPOINT", "MSI_ENDPOINT"]), secret) {
@@ -82,5 +83,8 @@ async fn managed(
             client.get(&format!("{service}/metadata/identity/oauth2/token?{}", query("2018-02-01")))
         }
     };
-    Token::of_oauth(WHO, &json(WHO, request.header("metadata", "true"), secret.as_slice()).await?)
+    Token::from_oauth(
+        MANAGED_IDENTITY_LABEL,
+        &fetch_json(MANAGED_IDENTITY_LABEL, request.header("metadata", "true"), secret.as_slice()).await?,
+    )
 }

@@ -4,15 +4,15 @@
 //! Source: google-auth 2.63, `_default.py` and the credentials that it creates.
 
 use super::jwt;
-use super::token::{self, Token, now_s, until};
-use super::token_client::{TokenClient, encoded, json, text};
+use super::token::{self, Token, now_s, time_until};
+use super::token_client::{TokenClient, fetch_json, fetch_text, url_encode};
 use gateway_config::{CloudVariables, TokenService};
 use http::{HeaderValue, Method};
 use serde_json::{Value, json as value};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// The scope of a token that is used only to obtain another token.
-const SCOPE_OF_IAM: &str = "https://www.googleapis.com/auth/iam";
+const IAM_SCOPE: &str = "https://www.googleapis.com/auth/iam";
 /// The audience of an assertion, regardless of the URL to which it is sent.
 const AUDIENCE: &str = "https://oauth2.googleapis.com/token";
 
@@ -26,13 +26,13 @@ pub(super) async fn token(
     let of_gcloud = jobs::blocking::run(move || of_gcloud.filter(|file| file.exists())).await;
     let own = match variables.get("GOOGLE_APPLICATION_CREDENTIALS").map(Into::into).or(of_gcloud) {
         Some(path) => {
-            let file =
-                serde_json::from_str(&token::read(&path).await?).map_err(|_| "the file is not valid JSON".to_owned());
-            async { of_file(client, variables, &file?).await }
+            let file = serde_json::from_str(&token::read_secret_file(&path).await?)
+                .map_err(|_| "the file is not valid JSON".to_owned());
+            async { token_from_file(client, variables, &file?).await }
                 .await
                 .map_err(|why| format!("{}: {why}", path.display()))?
         }
-        None => of_metadata(client, variables).await?,
+        None => token_from_metadata(client, variables).await?,
     };
     let Some(account) = role else { return Ok(own) };
     let iam = variables.address(TokenService::GoogleIam);
@@ -41,20 +41,20 @@ pub(super) async fn token(
     Ok(Token { project: own.project.or(acting.project), ..acting })
 }
 
-async fn of_metadata(client: &TokenClient, variables: &CloudVariables) -> Result<Token, String> {
-    const WHO: &str = "no Google credentials file is configured, and the metadata server";
+async fn token_from_metadata(client: &TokenClient, variables: &CloudVariables) -> Result<Token, String> {
+    const METADATA_LABEL: &str = "no Google credentials file is configured, and the metadata server";
     let server = variables.address(TokenService::GoogleMetadata);
     let get =
         |path: &str| client.get(&format!("{server}/computeMetadata/v1/{path}")).header("metadata-flavor", "Google");
-    let path = format!("instance/service-accounts/default/token?{}", encoded(&[("scopes", SCOPE)]));
-    let token = Token::of_oauth(WHO, &json(WHO, get(&path), &[]).await?)?;
-    Ok(Token { project: Some(text(WHO, get("project/project-id"), &[]).await?), ..token })
+    let path = format!("instance/service-accounts/default/token?{}", url_encode(&[("scopes", SCOPE)]));
+    let token = Token::from_oauth(METADATA_LABEL, &fetch_json(METADATA_LABEL, get(&path), &[]).await?)?;
+    Ok(Token { project: Some(fetch_text(METADATA_LABEL, get("project/project-id"), &[]).await?), ..token })
 }
 
-async fn of_file(client: &TokenClient, variables: &CloudVariables, file: &Value) -> Result<Token, String> {
+async fn token_from_file(client: &TokenClient, variables: &CloudVariables, file: &Value) -> Result<Token, String> {
     let acts_as = file["service_account_impersonation_url"].as_str();
     let source = if file["type"] == "impersonated_service_account" { &file["source_credentials"] } else { file };
-    let own = exchange(client, variables, source, if acts_as.is_some() { SCOPE_OF_IAM } else { SCOPE }).await?;
+    let own = exchange(client, variables, source, if acts_as.is_some() { IAM_SCOPE } else { SCOPE }).await?;
     let token = match acts_as {
         Some(url) => impersonate(client, &own, url, &file["delegates"]).await?,
         None => own,
@@ -74,7 +74,7 @@ async fn exchange(
     file: &Value,
     scope: &str,
 ) -> Result<Token, String> {
-    const WHO: &str = "Google's token service";
+    const TOKEN_SERVICE_LABEL: &str = "Google's token service";
     let field = |name: &str| file[name].as_str().ok_or_else(|| format!("the `{name}` field is missing"));
     let url = field("token_uri").map_or_else(|_| variables.address(TokenService::GoogleOauth), str::to_owned);
     let answer = match field("type")? {
@@ -83,10 +83,10 @@ async fn exchange(
             let from = field("client_email")?;
             let now = now_s();
             let claims = value!({ "iss": from, "aud": AUDIENCE, "scope": scope, "iat": now, "exp": now + 3_600 });
-            let assertion = jwt::signed(field("private_key")?, &ring::signature::RSA_PKCS1_SHA256, &header, &claims);
+            let assertion = jwt::sign(field("private_key")?, &ring::signature::RSA_PKCS1_SHA256, &header, &claims);
             let assertion = assertion.ok_or("`private_key` is not a valid RSA key")?;
             let form = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &assertion)];
-            json(WHO, client.form(&url, &form), &[&assertion]).await?
+            fetch_json(TOKEN_SERVICE_LABEL, client.form(&url, &form), &[&assertion]).await?
         }
         "authorized_user" => {
             let id = field("client_id")?;
@@ -98,7 +98,7 @@ async fn exchange(
                 ("client_secret", secret),
                 ("refresh_token", token),
             ];
-            json(WHO, client.form(&url, &form), &[secret, token]).await?
+            fetch_json(TOKEN_SERVICE_LABEL, client.form(&url, &form), &[secret, token]).await?
         }
         "external_account" => {
             let subject = subject_token(client, &file["credential_source"]).await?;
@@ -110,7 +110,7 @@ async fn exchange(
                 ("subject_token", &subject),
                 ("subject_token_type", field("subject_token_type")?),
             ];
-            json(WHO, client.form(field("token_url")?, &form), &[&subject]).await?
+            fetch_json(TOKEN_SERVICE_LABEL, client.form(field("token_url")?, &form), &[&subject]).await?
         }
         other => {
             return Err(format!(
@@ -118,19 +118,23 @@ async fn exchange(
             ));
         }
     };
-    Token::of_oauth(WHO, &answer)
+    Token::from_oauth(TOKEN_SERVICE_LABEL, &answer)
 }
 
 /// Returns the token that another platform issued to identify this workload.
 async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, String> {
     let said = match (source["file"].as_str(), source["url"].as_str()) {
-        (Some(path), _) => token::read(path).await?,
+        (Some(path), _) => token::read_secret_file(path).await?,
         (None, Some(url)) if source["environment_id"].is_null() => {
             let headers = source["headers"].as_object().into_iter().flatten();
             let headers: Vec<_> = headers.filter_map(|(name, value)| Some((name, value.as_str()?))).collect();
             let request = headers.iter().fold(client.get(url), |request, (name, value)| request.header(*name, *value));
-            text("the `credential_source` URL", request, &headers.iter().map(|(_, value)| *value).collect::<Vec<_>>())
-                .await?
+            fetch_text(
+                "the `credential_source` URL",
+                request,
+                &headers.iter().map(|(_, value)| *value).collect::<Vec<_>>(),
+            )
+            .await?
         }
         _ => {
             return Err(
@@ -147,11 +151,13 @@ async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, S
 }
 
 async fn impersonate(client: &TokenClient, own: &Token, url: &str, delegates: &Value) -> Result<Token, String> {
-    const WHO: &str = "Google's service account impersonation API";
+    const IMPERSONATION_LABEL: &str = "Google's service account impersonation API";
     let body = value!({ "delegates": delegates, "scope": [SCOPE], "lifetime": "3600s" });
-    let own = own.proof.sent();
-    let answer = json(WHO, client.request(Method::POST, url).bearer_auth(own).json(&body), &[own]).await?;
-    let token = Token::bearer(WHO, &answer["accessToken"], answer["expireTime"].as_str().and_then(until))?;
+    let own = own.proof.sent_secret();
+    let answer =
+        fetch_json(IMPERSONATION_LABEL, client.request(Method::POST, url).bearer_auth(own).json(&body), &[own]).await?;
+    let token =
+        Token::bearer(IMPERSONATION_LABEL, &answer["accessToken"], answer["expireTime"].as_str().and_then(time_until))?;
     let project = url.rsplit_once('@').and_then(|(_, domain)| domain.split_once(".iam.gserviceaccount.com"));
     Ok(Token { project: project.map(|(project, _)| project.to_owned()), ..token })
 }

@@ -3,7 +3,7 @@
 //! A single task fetches tokens, and requests only read the result. There is therefore one renewal regardless of the
 //! number of requests, and no request waits for it while the old token is valid.
 
-use super::{Token, TokenClient, Wanted, fetch};
+use super::{Token, TokenClient, TokenParams, fetch};
 use gateway_config::{Auth, CloudVariables};
 use jobs::{Job, Jobs, Reporter};
 use parking_lot::Mutex;
@@ -12,20 +12,20 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// The time before its expiration at which a token is no longer sent.
-const MARGIN: Duration = Duration::from_secs(1);
+const EXPIRY_MARGIN: Duration = Duration::from_secs(1);
 /// The initial and maximum delay after a failed renewal. The delay doubles after each failure.
-const WAITS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
+const BACKOFF_RANGE: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 /// The interval at which keys without an expiration time are reloaded, because their file can change.
-const READ_AGAIN: Duration = Duration::from_secs(300);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(300);
 /// The maximum time that a request waits when there is no token yet.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TOKEN_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The minimum interval between renewals that are triggered by a provider rejecting the token.
-const FORCED_EVERY: Duration = Duration::from_secs(10);
+const FORCED_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The machine's identity, or a role that it assumes, at one cloud provider.
 #[derive(Debug)]
 pub struct CloudIdentity {
-    wanted: Wanted,
+    wanted: TokenParams,
     variables: CloudVariables,
     state: watch::Sender<State>,
     /// The renewal round that a request is waiting for.
@@ -54,7 +54,7 @@ pub struct RenewalFailure {
 }
 
 impl CloudIdentity {
-    pub(super) fn new(wanted: Wanted, variables: CloudVariables) -> Self {
+    pub(super) fn new(wanted: TokenParams, variables: CloudVariables) -> Self {
         let state = watch::Sender::default();
         let asked = watch::Sender::default();
         Self { wanted, variables, state, asked, forced: Mutex::default(), started: Once::new() }
@@ -67,7 +67,7 @@ impl CloudIdentity {
 
     /// Returns the identity's display name.
     pub fn name(&self) -> String {
-        let Wanted { auth, role, within, .. } = &self.wanted;
+        let TokenParams { auth, role, within, .. } = &self.wanted;
         let region = if *auth == Auth::Aws { format!(" in {within}") } else { String::new() };
         let role = if role.is_empty() { String::new() } else { format!(" as {role}") };
         format!("{}{region}{role}", auth.name())
@@ -76,11 +76,11 @@ impl CloudIdentity {
     /// Returns the failure of the most recent renewal, if it failed.
     pub fn failure(&self) -> Option<RenewalFailure> {
         let why = self.state.borrow().failure.clone()?;
-        Some(RenewalFailure { why, left: self.current().map(|token| token.left()) })
+        Some(RenewalFailure { why, left: self.current().map(|token| token.remaining_lifetime()) })
     }
 
     /// Starts renewing the token, for as long as the identity exists.
-    pub(crate) fn keep_fresh(self: &Arc<Self>, jobs: &Jobs, client: impl FnOnce() -> TokenClient) {
+    pub(crate) fn start_renewal(self: &Arc<Self>, jobs: &Jobs, client: impl FnOnce() -> TokenClient) {
         self.started.call_once(|| {
             let state = (Arc::downgrade(self), self.asked.subscribe(), client());
             jobs.supervise(
@@ -93,7 +93,7 @@ impl CloudIdentity {
 
     /// Returns the currently valid token.
     pub(crate) fn current(&self) -> Option<Arc<Token>> {
-        self.state.borrow().token.clone().filter(|token| token.left() > MARGIN)
+        self.state.borrow().token.clone().filter(|token| token.remaining_lifetime() > EXPIRY_MARGIN)
     }
 
     /// Returns a valid token, and waits for one unless the last renewal failed. After a failure, this function returns
@@ -104,13 +104,13 @@ impl CloudIdentity {
             (state.rounds, state.failure.is_some())
         };
         match self.current() {
-            None if !has_failed => self.after(rounds + 1).await,
+            None if !has_failed => self.await_renewal(rounds + 1).await,
             known => known,
         }
     }
 
     /// Returns a replacement for a token that a provider has rejected, if the cloud issues a different token.
-    pub(crate) async fn instead_of(&self, refused: &Token) -> Option<Arc<Token>> {
+    pub(crate) async fn replace_rejected(&self, refused: &Token) -> Option<Arc<Token>> {
         let is_other = |token: &Arc<Token>| token.proof != refused.proof;
         if let Some(newer) = self.current().filter(is_other) {
             return Some(newer);
@@ -118,27 +118,28 @@ impl CloudIdentity {
         let round = {
             let mut forced = self.forced.lock();
             let now = base::clock::boot();
-            let recent = forced.filter(|(at, _)| now < *at + FORCED_EVERY);
+            let recent = forced.filter(|(at, _)| now < *at + FORCED_RENEWAL_INTERVAL);
             forced.insert(recent.unwrap_or_else(|| (now, self.state.borrow().rounds + 1))).1
         };
-        self.after(round).await.filter(is_other)
+        self.await_renewal(round).await.filter(is_other)
     }
 
-    async fn after(&self, round: u64) -> Option<Arc<Token>> {
+    async fn await_renewal(&self, round: u64) -> Option<Arc<Token>> {
         self.asked.send_modify(|asked| *asked = round.max(*asked));
         let mut state = self.state.subscribe();
         // Only the token that is valid afterward matters, whether or not the round has finished.
-        let _ = tokio::time::timeout(PATIENCE, state.wait_for(|state| state.rounds >= round)).await.is_ok();
+        let _ = tokio::time::timeout(TOKEN_WAIT_TIMEOUT, state.wait_for(|state| state.rounds >= round)).await.is_ok();
         self.current()
     }
 
     /// Runs one renewal round and returns the new token's lifetime.
-    async fn round(&self, client: &TokenClient) -> Option<Duration> {
-        let fetched =
-            fetch(client, &self.variables, &self.wanted).await.and_then(|token| match token.left() > MARGIN {
+    async fn renew_once(&self, client: &TokenClient) -> Option<Duration> {
+        let fetched = fetch(client, &self.variables, &self.wanted).await.and_then(|token| {
+            match token.remaining_lifetime() > EXPIRY_MARGIN {
                 true => Ok(Arc::new(token)),
                 false => Err("the issued token has already expired; check this machine's clock".to_owned()),
-            });
+            }
+        });
         let identity = self.name();
         let has_failed = self.state.borrow().failure.is_some();
         match &fetched {
@@ -153,7 +154,7 @@ impl CloudIdentity {
             state.failure = fetched.as_ref().err().cloned();
             state.token = fetched.as_ref().ok().cloned().or(state.token.take());
         });
-        fetched.ok().map(|token| token.ends.map_or(2 * READ_AGAIN, |_| token.left()))
+        fetched.ok().map(|token| token.ends.map_or(2 * RELOAD_INTERVAL, |_| token.remaining_lifetime()))
     }
 }
 
@@ -167,19 +168,19 @@ async fn renew(
     client: &TokenClient,
     reporter: &Reporter,
 ) {
-    let mut after_failure = WAITS[0];
+    let mut after_failure = BACKOFF_RANGE[0];
     loop {
         let Some(alive) = identity.upgrade() else { return };
-        let life = alive.round(client).await;
+        let life = alive.renew_once(client).await;
         reporter.report(&life.ok_or("the cloud provider issued no access token"));
         let round = alive.state.borrow().rounds;
         let wait = match life {
             Some(life) => {
-                after_failure = WAITS[0];
-                (life / 2).max(WAITS[0])
+                after_failure = BACKOFF_RANGE[0];
+                (life / 2).max(BACKOFF_RANGE[0])
             }
             None => {
-                let longer = (after_failure * 2).min(WAITS[1]);
+                let longer = (after_failure * 2).min(BACKOFF_RANGE[1]);
                 std::mem::replace(&mut after_failure, longer)
             }
         };

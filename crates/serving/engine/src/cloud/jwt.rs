@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 
 /// Returns a JWT signed with the RSA key in `pem`, or `None` if `pem` contains no such key.
-pub(super) fn signed(pem: &str, padding: &'static dyn RsaEncoding, header: &Value, claims: &Value) -> Option<String> {
+pub(super) fn sign(pem: &str, padding: &'static dyn RsaEncoding, header: &Value, claims: &Value) -> Option<String> {
     let key = match PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok()? {
         PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()),
         other => RsaKeyPair::from_pkcs8(other.secret_der()),

@@ -1,7 +1,7 @@
 //! Authenticates a request with a bearer token or an AWS signature. Source: AWS IAM User Guide, "Create a signed AWS
 //! API request".
 
-use super::token::{AwsKeys, Proof, now_s};
+use super::token::{AuthSecret, AwsKeys, now_s};
 use super::token_client::RESERVED;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue};
@@ -10,10 +10,11 @@ use reqwest::Url;
 use ring::{digest, hmac};
 
 /// The signed headers, in signing order. The list excludes headers that a proxy might change.
-const HEADERS: [&str; 5] = ["content-type", "host", "x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
+const SIGNED_HEADERS: [&str; 5] =
+    ["content-type", "host", "x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
 
 /// The parts of a request that a signature covers. The request must have no query string.
-pub(crate) struct Signed<'a> {
+pub(crate) struct SignableRequest<'a> {
     pub(crate) url: &'a Url,
     pub(crate) region: &'a str,
     pub(crate) service: &'a str,
@@ -26,40 +27,46 @@ pub(crate) fn body_hash(body: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, body))
 }
 
-impl Proof {
+impl AuthSecret {
     /// Adds the authentication headers for a POST request. Returns `None` if the credentials are not valid in a header.
-    pub(crate) fn put(&self, request: &Signed<'_>, headers: &mut HeaderMap) -> Option<()> {
-        self.put_for("POST", request, headers)
+    pub(crate) fn authorize_post(&self, request: &SignableRequest<'_>, headers: &mut HeaderMap) -> Option<()> {
+        self.authorize("POST", request, headers)
     }
 
-    /// Works like [`Self::put`] for any HTTP method.
-    pub(crate) fn put_for(&self, method: &str, request: &Signed<'_>, headers: &mut HeaderMap) -> Option<()> {
+    /// Works like [`Self::authorize_post`] for any HTTP method.
+    pub(crate) fn authorize(&self, method: &str, request: &SignableRequest<'_>, headers: &mut HeaderMap) -> Option<()> {
         let authorization = match self {
             Self::Bearer(token) => format!("Bearer {token}"),
             Self::Keys(keys) => sign(keys, method, request, headers, now_s())?,
         };
-        headers.insert(AUTHORIZATION, sensitive(&authorization)?);
+        headers.insert(AUTHORIZATION, sensitive_header(&authorization)?);
         Some(())
     }
 }
 
-fn sensitive(text: &str) -> Option<HeaderValue> {
+fn sensitive_header(text: &str) -> Option<HeaderValue> {
     let mut value = HeaderValue::from_str(text).ok()?;
     value.set_sensitive(true);
     Some(value)
 }
 
-fn sign(keys: &AwsKeys, method: &str, request: &Signed<'_>, headers: &mut HeaderMap, now_s: u64) -> Option<String> {
-    let Signed { url, region, service, body_hash: payload } = request;
+fn sign(
+    keys: &AwsKeys,
+    method: &str,
+    request: &SignableRequest<'_>,
+    headers: &mut HeaderMap,
+    now_s: u64,
+) -> Option<String> {
+    let SignableRequest { url, region, service, body_hash: payload } = request;
     let time = jiff::Timestamp::from_second(i64::try_from(now_s).ok()?).ok()?.strftime("%Y%m%dT%H%M%SZ").to_string();
     headers.insert("x-amz-date", HeaderValue::from_str(&time).ok()?);
     if let Some(session) = &keys.session {
-        headers.insert("x-amz-security-token", sensitive(session)?);
+        headers.insert("x-amz-security-token", sensitive_header(session)?);
     }
     let host = url.host_str()?;
     let host = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let value = |name| if name == "host" { Some(&*host) } else { headers.get(name)?.to_str().ok() };
-    let present: Vec<_> = HEADERS.into_iter().filter_map(|name| Some((name, value(name)?))).collect();
+    let present: Vec<_> = SIGNED_HEADERS.into_iter().filter_map(|name| Some((name, value(name)?))).collect();
     let lines: String = present.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     let names = present.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
     // The canonical path is percent-encoded once more than the path that is sent.
@@ -84,7 +91,8 @@ mod tests {
     fn signature(keys: &AwsKeys, [url, service, body]: [&str; 3], headers: &mut HeaderMap, time: &str) -> String {
         let url = Url::parse(url).unwrap();
         let now = time.parse::<jiff::Timestamp>().unwrap().as_second();
-        let request = Signed { url: &url, region: "us-east-1", service, body_hash: &body_hash(body.as_bytes()) };
+        let request =
+            SignableRequest { url: &url, region: "us-east-1", service, body_hash: &body_hash(body.as_bytes()) };
         sign(keys, "POST", &request, headers, now.try_into().unwrap()).unwrap()
     }
 

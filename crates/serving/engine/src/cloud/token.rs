@@ -8,7 +8,7 @@ use std::time::Duration;
 /// An access token or a set of session keys.
 #[derive(Debug)]
 pub(crate) struct Token {
-    pub(crate) proof: Proof,
+    pub(crate) proof: AuthSecret,
     /// The boot clock time at which the token expires. Keys from a file or the environment never expire.
     pub(super) ends: Option<Duration>,
     /// The Google Cloud project that the identity belongs to.
@@ -19,7 +19,7 @@ pub(crate) struct Token {
 
 /// The secret that authenticates a request. The `Debug` output is redacted.
 #[derive(PartialEq, Eq)]
-pub(crate) enum Proof {
+pub(crate) enum AuthSecret {
     /// A bearer token, which is sent unchanged.
     Bearer(String),
     /// AWS keys, which are used to sign the request.
@@ -34,20 +34,20 @@ pub(crate) struct AwsKeys {
     pub(super) session: Option<String>,
 }
 
-impl fmt::Debug for Proof {
+impl fmt::Debug for AuthSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(hidden)")
     }
 }
 
-impl Proof {
+impl AuthSecret {
     /// Creates credentials from the AWS keys in the configuration.
-    pub(crate) fn of_keys(id: String, secret: String) -> Self {
+    pub(crate) fn from_aws_keys(id: String, secret: String) -> Self {
         Self::Keys(AwsKeys { id, secret, session: None })
     }
 
     /// Returns the secret that is sent with a request, which an error response might echo.
-    pub(crate) fn sent(&self) -> &str {
+    pub(crate) fn sent_secret(&self) -> &str {
         match self {
             Self::Bearer(token) => token,
             Self::Keys(keys) => keys.session.as_deref().unwrap_or_default(),
@@ -56,14 +56,14 @@ impl Proof {
 }
 
 impl Token {
-    pub(super) fn new(proof: Proof, life: Option<Duration>) -> Self {
+    pub(super) fn new(proof: AuthSecret, life: Option<Duration>) -> Self {
         let ends = life.map(|life| base::clock::boot().saturating_add(life));
         Self { proof, ends, project: None, quota_project: None }
     }
 
     /// Parses an OAuth 2.0 token response (RFC 6749, 5.1). Azure's metadata services encode numbers as strings, and
     /// some return only the expiration time.
-    pub(super) fn of_oauth(who: &str, answer: &Value) -> Result<Self, String> {
+    pub(super) fn from_oauth(who: &str, answer: &Value) -> Result<Self, String> {
         let number = |name: &str| answer[name].as_u64().or_else(|| answer[name].as_str()?.parse().ok());
         let until = number("expires_on").map(|end| end.saturating_sub(now_s()));
         let life = number("expires_in").into_iter().chain(until).min().map(Duration::from_secs);
@@ -73,11 +73,11 @@ impl Token {
     pub(super) fn bearer(who: &str, token: &Value, life: Option<Duration>) -> Result<Self, String> {
         let token = token.as_str().filter(|token| !token.is_empty());
         let (token, life) = token.zip(life).ok_or_else(|| format!("{who} returned no token or no expiration time"))?;
-        Ok(Self::new(Proof::Bearer(token.to_owned()), Some(life)))
+        Ok(Self::new(AuthSecret::Bearer(token.to_owned()), Some(life)))
     }
 
     /// Returns the token's remaining lifetime.
-    pub(super) fn left(&self) -> Duration {
+    pub(super) fn remaining_lifetime(&self) -> Duration {
         self.ends.map_or(Duration::MAX, |ends| ends.saturating_sub(base::clock::boot()))
     }
 }
@@ -88,13 +88,13 @@ pub(super) fn now_s() -> u64 {
 }
 
 /// Returns the time until an RFC 3339 timestamp.
-pub(super) fn until(moment: &str) -> Option<Duration> {
+pub(super) fn time_until(moment: &str) -> Option<Duration> {
     let end = u64::try_from(moment.parse::<jiff::Timestamp>().ok()?.as_second()).ok()?;
     Some(Duration::from_secs(end.saturating_sub(now_s())))
 }
 
 /// Reads a file that might contain a secret. The file is read again for each token because the platform replaces it.
-pub(super) async fn read(path: impl AsRef<std::path::Path>) -> Result<String, String> {
+pub(super) async fn read_secret_file(path: impl AsRef<std::path::Path>) -> Result<String, String> {
     let path = path.as_ref();
     let text = tokio::fs::read_to_string(path).await;
     text.map(|text| text.trim().to_owned()).map_err(|cause| format!("cannot read {}: {cause}", path.display()))

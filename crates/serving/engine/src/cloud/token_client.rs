@@ -7,13 +7,13 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// The timeout for a request to a token service.
-const WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum size of a token response.
 const BYTES_MAX: usize = 256 << 10;
 
 /// The maximum number of characters that are kept from an error response.
-const WORDS_MAX: usize = 400;
+const ERROR_CHARS_MAX: usize = 400;
 
 /// All characters except those that RFC 3986 defines as unreserved.
 pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -32,7 +32,7 @@ pub(crate) struct TokenClient {
 impl TokenClient {
     pub(super) fn request(&self, method: Method, url: &str) -> RequestBuilder {
         let client = if url.starts_with("https:") { &self.tls } else { &self.plain };
-        client.request(method, url).timeout(WITHIN)
+        client.request(method, url).timeout(REQUEST_TIMEOUT)
     }
 
     pub(super) fn get(&self, url: &str) -> RequestBuilder {
@@ -40,19 +40,19 @@ impl TokenClient {
     }
 
     pub(super) fn form(&self, url: &str, fields: &[(&str, &str)]) -> RequestBuilder {
-        self.request(Method::POST, url).header(CONTENT_TYPE, FORM).body(encoded(fields))
+        self.request(Method::POST, url).header(CONTENT_TYPE, FORM).body(url_encode(fields))
     }
 }
 
 /// Encodes fields for a form body or a query string.
-pub(super) fn encoded(fields: &[(&str, &str)]) -> String {
+pub(super) fn url_encode(fields: &[(&str, &str)]) -> String {
     let pairs = fields.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
 /// Sends a request to the service named `who` and returns the response body. `secrets` are redacted from error
 /// responses.
-pub(super) async fn text(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<String, String> {
+pub(super) async fn fetch_text(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<String, String> {
     let unanswered = |cause: reqwest::Error| match cause.is_timeout() {
         true => format!("{who} timed out"),
         false => format!("{who} is unreachable: {}", net::root_cause(&cause)),
@@ -68,26 +68,28 @@ pub(super) async fn text(who: &str, request: RequestBuilder, secrets: &[&str]) -
     let body = String::from_utf8_lossy(&body);
     match answer.status().is_success() {
         true => Ok(body.trim().to_owned()),
-        false => Err(format!("{who} returned HTTP status {}: {}", answer.status().as_u16(), words(&body, secrets))),
+        false => {
+            Err(format!("{who} returned HTTP status {}: {}", answer.status().as_u16(), error_message(&body, secrets)))
+        }
     }
 }
 
-/// Works like [`text`] for a JSON response. Invalid JSON is omitted from the error because it might contain a token.
-pub(super) async fn json(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
-    serde_json::from_str(&text(who, request, secrets).await?).map_err(|_| format!("{who} returned invalid JSON"))
+/// Works like [`fetch_text`] for a JSON response. Invalid JSON is omitted from the error because it might contain a token.
+pub(super) async fn fetch_json(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
+    serde_json::from_str(&fetch_text(who, request, secrets).await?).map_err(|_| format!("{who} returned invalid JSON"))
 }
 
 /// Returns the text of the first element named `name` in an AWS XML response. These elements have no attributes.
-pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0.trim())
 }
 
 /// Extracts the code and message from an OAuth (RFC 6749, 5.2), Google API or AWS error response, and redacts
 /// `secrets`.
-pub(super) fn words(body: &str, secrets: &[&str]) -> String {
+pub(super) fn error_message(body: &str, secrets: &[&str]) -> String {
     let value: Value = serde_json::from_str(body).unwrap_or_default();
     let of = |paths: &[&str], name| {
-        paths.iter().find_map(|path| value.pointer(path)?.as_str()).or_else(|| element(body, name))
+        paths.iter().find_map(|path| value.pointer(path)?.as_str()).or_else(|| xml_element(body, name))
     };
     let code = of(&["/error", "/error/status", "/Code", "/code"], "Code");
     let sentence = of(&["/error_description", "/error/message", "/Message", "/message"], "Message");
@@ -98,7 +100,13 @@ pub(super) fn words(body: &str, secrets: &[&str]) -> String {
     let forms =
         secrets.iter().flat_map(|secret| [(*secret).to_owned(), utf8_percent_encode(secret, RESERVED).to_string()]);
     let said = forms.filter(|secret| !secret.is_empty()).fold(said, |said, secret| said.replace(&secret, "***"));
-    said.split_whitespace().collect::<Vec<_>>().join(" ").chars().filter(|c| !c.is_control()).take(WORDS_MAX).collect()
+    said.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(ERROR_CHARS_MAX)
+        .collect()
 }
 
 #[cfg(test)]
@@ -116,7 +124,7 @@ mod tests {
             ("<ErrorResponse><Error><Code>Denied</Code><Message>no a%2Fb</Message></Error>", "Denied: no ***"),
             ("no \u{1b}service account\n", "no service account"),
         ] {
-            assert_eq!(words(body, &["a/b", ""]), expected);
+            assert_eq!(error_message(body, &["a/b", ""]), expected);
         }
     }
 }

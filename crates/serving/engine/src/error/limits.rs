@@ -1,7 +1,7 @@
 //! The messages for requests that a rate limit, budget, quota or queue rejected.
 
-use super::{capitalized, short};
-use crate::rejection::{FREE_TIER, LimitOwner, Refusal, Shortfall};
+use super::{capitalize, truncate_input};
+use crate::rejection::{FREE_TIER, LimitOwner, Rejection, Shortfall};
 use base::clock::wall_us;
 use base::format::{self, money, plural};
 use ledger::model::{BucketLimit, Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};
@@ -24,42 +24,42 @@ pub struct Subject<'a> {
 
 impl Subject<'_> {
     pub(super) fn model(&self) -> String {
-        self.model.map_or_else(|| "this model".to_owned(), |name| format!("model \"{}\"", short(name)))
+        self.model.map_or_else(|| "this model".to_owned(), |name| format!("model \"{}\"", truncate_input(name)))
     }
 
     /// Names the owner of a limit, e.g. `API key "ci"` or `your team (on model "gpt-5")`.
     fn owner(&self, scope: Scope) -> String {
         let owner = match (scope.kind, self.key) {
             _ if scope == FREE_TIER => "the marketplace free tier (`provider.marketplace.free_tier_limit`)".to_owned(),
-            (ScopeKind::Key, Some(name)) => format!("API key \"{}\"", short(name)),
+            (ScopeKind::Key, Some(name)) => format!("API key \"{}\"", truncate_input(name)),
             (ScopeKind::Key, None) => "this API key".to_owned(),
             (ScopeKind::User, _) => "your user account".to_owned(),
             (ScopeKind::Team, _) => "your team".to_owned(),
             (ScopeKind::Session, _) => "this session".to_owned(),
         };
-        if scope.is_of_models() { format!("{owner} (on {})", self.model()) } else { owner }
+        if scope.is_per_model() { format!("{owner} (on {})", self.model()) } else { owner }
     }
 }
 
 /// Returns the message for a rejected request.
-pub(super) fn rejection(refusal: &Refusal, subject: &Subject<'_>) -> String {
+pub(super) fn rejection_message(refusal: &Rejection, subject: &Subject<'_>) -> String {
     match *refusal {
-        Refusal::QueueFull { retry_after, .. } => {
-            format!("{} is at capacity and its queue is full. {}", capitalized(&subject.model()), retry_in(retry_after))
+        Rejection::QueueFull { retry_after, .. } => {
+            format!("{} is at capacity and its queue is full. {}", capitalize(&subject.model()), retry_in(retry_after))
         }
-        Refusal::QueueTimeout { retry_after, .. } => format!(
+        Rejection::QueueTimeout { retry_after, .. } => format!(
             "{} is at capacity, and the request timed out in the queue. {}",
-            capitalized(&subject.model()),
+            capitalize(&subject.model()),
             retry_in(retry_after)
         ),
-        Refusal::Held { scope, .. } if scope.is_named_person() => {
+        Rejection::Held { scope, .. } if scope.is_end_user() => {
             "The rest of your usage limit is reserved for responses that are still being generated. Try again when \
              they finish."
                 .to_owned()
         }
-        Refusal::Held { scope, dimension, retry_after } => {
+        Rejection::Held { scope, dimension, retry_after } => {
             let limit = match dimension {
-                Dimension::Quota(kind) => noun(kind),
+                Dimension::Quota(kind) => quota_noun(kind),
                 _ => "capacity",
             };
             format!(
@@ -68,28 +68,29 @@ pub(super) fn rejection(refusal: &Refusal, subject: &Subject<'_>) -> String {
                 retry_in(retry_after)
             )
         }
-        Refusal::SessionEnded { ref name, ref why } => format!("Session \"{}\" {why}", short(name)),
-        Refusal::Tenant { dimension: Dimension::Quota(kind), scope, retry_after, most, shortfall } => {
+        Rejection::SessionEnded { ref name, ref why } => format!("Session \"{}\" {why}", truncate_input(name)),
+        Rejection::Tenant { dimension: Dimension::Quota(kind), scope, retry_after, most, shortfall } => {
             let in_effect = subject.limits.as_ref().and_then(|limits| limits.quotas.get(kind));
-            let quota = Exhausted { kind, most: in_effect.map(|limit| limit.most).or(most), shortfall, retry_after };
-            if scope.is_named_person() { quota.for_end_user() } else { quota.for_developer(&subject.owner(scope)) }
+            let quota =
+                ExhaustedQuota { kind, most: in_effect.map(|limit| limit.most).or(most), shortfall, retry_after };
+            if scope.is_end_user() { quota.end_user_message() } else { quota.developer_message(&subject.owner(scope)) }
         }
-        Refusal::Tenant { scope, retry_after, .. } if scope.is_named_person() => {
+        Rejection::Tenant { scope, retry_after, .. } if scope.is_end_user() => {
             format!("You are sending messages too quickly. Try again in {} s.", retry_after.as_secs() + 1)
         }
-        Refusal::Tenant { scope, dimension, retry_after, .. } => format!(
+        Rejection::Tenant { scope, dimension, retry_after, .. } => format!(
             "Rate limit reached for {}: {}. {}",
             subject.owner(scope),
             rate_limit(dimension, subject.limits.as_ref()),
             retry_in(retry_after)
         ),
-        Refusal::NeverFits { dimension, most, of } => too_large(dimension, most, of, subject),
-        Refusal::UpgradePending => {
+        Rejection::NeverFits { dimension, most, of } => too_large(dimension, most, of, subject),
+        Rejection::UpgradePending => {
             "This API key has a limit that the cluster cannot enforce until its upgrade is finalized. Ask an \
              administrator to run `gateway cluster upgrade finalize`."
                 .to_owned()
         }
-        Refusal::Unavailable { .. } => {
+        Rejection::Unavailable { .. } => {
             "This gateway node cannot check limits right now because it is starting or has no contact with the \
              cluster leader. Try again in 1 s."
                 .to_owned()
@@ -167,8 +168,8 @@ fn too_large(dimension: Dimension, most: u64, of: LimitOwner, subject: &Subject<
             return format!(
                 "{QUOTA_EXCEEDED} {} has a {}, and this request alone needs more than that. Shorten the request, or \
                  ask an administrator to raise the {setting}.",
-                capitalized(&owner),
-                allowance(kind, Some(most))
+                capitalize(&owner),
+                describe_quota(kind, Some(most))
             );
         }
     };
@@ -191,12 +192,12 @@ fn setting(dimension: Dimension, is_of_caller: bool) -> &'static str {
         (Dimension::Requests, _) => "`burst_requests`",
         (Dimension::Concurrent, false) => "`max_concurrent`",
         (Dimension::Concurrent, true) => "`concurrency`",
-        (Dimension::Quota(kind), _) => noun(kind),
+        (Dimension::Quota(kind), _) => quota_noun(kind),
     }
 }
 
 /// A budget or quota that has too little left for a request.
-struct Exhausted {
+struct ExhaustedQuota {
     kind: QuotaKind,
     most: Option<u64>,
     shortfall: Option<Shortfall>,
@@ -204,18 +205,18 @@ struct Exhausted {
     retry_after: Duration,
 }
 
-impl Exhausted {
-    fn for_developer(&self, owner: &str) -> String {
-        let owner = capitalized(owner);
-        let allowance = allowance(self.kind, self.most);
-        let noun = noun(self.kind);
-        if let Some(needed) = self.needs_more_than_all() {
+impl ExhaustedQuota {
+    fn developer_message(&self, owner: &str) -> String {
+        let owner = capitalize(owner);
+        let allowance = describe_quota(self.kind, self.most);
+        let noun = quota_noun(self.kind);
+        if let Some(needed) = self.needed_above_limit() {
             return format!(
                 "{QUOTA_EXCEEDED} {owner} has a {allowance}, but this request alone needs {needed}. Shorten the \
                  request, or ask an administrator to raise the {noun}."
             );
         }
-        let state = match self.left_and_needed() {
+        let state = match self.remaining_and_needed() {
             Some((left, needed)) => format!("has {left} left of its {allowance}, but this request needs {needed}"),
             None => format!("has exhausted its {allowance}"),
         };
@@ -227,40 +228,46 @@ impl Exhausted {
     }
 
     /// Returns the message for an end user. Chat applications show it to users who do not know about the gateway.
-    fn for_end_user(&self) -> String {
-        const MORE: &str = "If you need more, contact your administrator.";
-        let allowance = allowance(self.kind, self.most);
-        if let Some(needed) = self.needs_more_than_all() {
+    fn end_user_message(&self) -> String {
+        const CONTACT_ADMIN_HINT: &str = "If you need more, contact your administrator.";
+        let allowance = describe_quota(self.kind, self.most);
+        if let Some(needed) = self.needed_above_limit() {
             return format!(
                 "You have a {allowance}, but this conversation needs {needed}. Start a shorter conversation, or \
-                 choose another model. {MORE}"
+                 choose another model. {CONTACT_ADMIN_HINT}"
             );
         }
-        let state = match self.left_and_needed() {
+        let state = match self.remaining_and_needed() {
             Some((left, needed)) => format!("{left} left of your {allowance}, but this conversation needs {needed}"),
             None => format!("exhausted your {allowance}"),
         };
         match self.resets_at() {
-            Some(time) => format!("You have {state}. Your {} resets at {time}. {MORE}", noun(self.kind)),
-            None => format!("You have {state}. {MORE}"),
+            Some(time) => {
+                format!("You have {state}. Your {} resets at {time}. {CONTACT_ADMIN_HINT}", quota_noun(self.kind))
+            }
+            None => format!("You have {state}. {CONTACT_ADMIN_HINT}"),
         }
     }
 
     /// Returns what the request needs if that exceeds the whole limit, so that waiting for the reset does not help.
-    fn needs_more_than_all(&self) -> Option<String> {
+    fn needed_above_limit(&self) -> Option<String> {
         let (shortfall, most) = self.shortfall.zip(self.most)?;
-        (shortfall.needed > most).then(|| self.needed(shortfall.needed, most))
+        (shortfall.needed > most).then(|| self.format_needed(shortfall.needed, most))
     }
 
-    fn left_and_needed(&self) -> Option<(String, String)> {
+    fn remaining_and_needed(&self) -> Option<(String, String)> {
         let Shortfall { left, needed } = self.shortfall.filter(|shortfall| shortfall.left > 0)?;
-        Some((amount(self.kind, left), self.needed(needed, left)))
+        Some((format_amount(self.kind, left), self.format_needed(needed, left)))
     }
 
     /// Formats `needed` so that it reads as more than `available`, even if both round to the same amount.
-    fn needed(&self, needed: u64, available: u64) -> String {
-        let needed = amount(self.kind, needed);
-        if needed == amount(self.kind, available) { "slightly more".to_owned() } else { format!("at least {needed}") }
+    fn format_needed(&self, needed: u64, available: u64) -> String {
+        let needed = format_amount(self.kind, needed);
+        if needed == format_amount(self.kind, available) {
+            "slightly more".to_owned()
+        } else {
+            format!("at least {needed}")
+        }
     }
 
     /// Returns the time at which the window resets. Windows start on a full minute, so the time is rounded to the
@@ -271,12 +278,12 @@ impl Exhausted {
     }
 }
 
-fn noun(kind: QuotaKind) -> &'static str {
-    if kind.is_money() { "budget" } else { "quota" }
+fn quota_noun(kind: QuotaKind) -> &'static str {
+    if kind.is_budget() { "budget" } else { "quota" }
 }
 
 /// Formats an amount in the unit of a budget or quota: `$3.00`, `1,000 tokens` or `12 requests`.
-pub(crate) fn amount(kind: QuotaKind, amount: u64) -> String {
+pub(crate) fn format_amount(kind: QuotaKind, amount: u64) -> String {
     match kind.unit() {
         QuotaUnit::Money => money(amount),
         QuotaUnit::Tokens => plural(amount, "token"),
@@ -285,7 +292,7 @@ pub(crate) fn amount(kind: QuotaKind, amount: u64) -> String {
 }
 
 /// Names a budget or quota, e.g. `monthly budget of $3.00` or `daily quota of 1,000 tokens`.
-pub(crate) fn allowance(kind: QuotaKind, most: Option<u64>) -> String {
+pub(crate) fn describe_quota(kind: QuotaKind, most: Option<u64>) -> String {
     let window = match kind.window() {
         QuotaWindow::Hour => "per-hour",
         QuotaWindow::Day => "daily",
@@ -294,8 +301,8 @@ pub(crate) fn allowance(kind: QuotaKind, most: Option<u64>) -> String {
         QuotaWindow::Total => "total",
     };
     match most {
-        Some(most) => format!("{window} {} of {}", noun(kind), amount(kind, most)),
-        None => format!("{window} {}", noun(kind)),
+        Some(most) => format!("{window} {} of {}", quota_noun(kind), format_amount(kind, most)),
+        None => format!("{window} {}", quota_noun(kind)),
     }
 }
 
@@ -308,14 +315,14 @@ mod tests {
     const KEY: Scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
 
     fn over_budget(left: u64, needed: u64) -> String {
-        let refusal = Refusal::Tenant {
+        let refusal = Rejection::Tenant {
             scope: KEY,
-            dimension: Dimension::Quota(QuotaWindow::Total.money()),
+            dimension: Dimension::Quota(QuotaWindow::Total.budget()),
             retry_after: Duration::from_secs(1),
             most: Some(3_000_000_000),
             shortfall: Some(Shortfall { left, needed }),
         };
-        rejection(&refusal, &Subject { key: Some("ci"), ..Subject::default() })
+        rejection_message(&refusal, &Subject { key: Some("ci"), ..Subject::default() })
     }
 
     #[test]

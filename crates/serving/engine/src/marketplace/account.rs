@@ -1,7 +1,7 @@
 //! Creates the gateway's marketplace account by command when the configuration has none. The account's API key is
 //! stored only on the nodes' disks, together with the provider API keys.
 
-use super::client::{NoAnswer, Service};
+use super::client::{MarketplaceClient, MarketplaceError};
 use super::{Marketplace, TERMS_VERSION};
 use http::Method;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ impl std::fmt::Debug for Account {
 
 /// The result of a sign-up request.
 #[derive(Debug)]
-pub enum SignUp {
+pub enum SignUpOutcome {
     /// The account was created.
     Made(Account),
     /// A verification code was sent to the email address. The value is the ID of the pending account.
@@ -36,7 +36,7 @@ pub enum SignUp {
 }
 
 /// Returns a hash that identifies a configured API key without storing the key. An empty key yields an empty string.
-pub(super) fn mark(key: &str) -> String {
+pub(super) fn key_fingerprint(key: &str) -> String {
     if key.trim().is_empty() { String::new() } else { hex::encode(Sha256::digest(key.trim())) }
 }
 
@@ -46,12 +46,12 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if no account is created. The message gives the cause and the fix.
-    pub async fn sign_up(&self, terms: &str, email: Option<&str>, name: Option<&str>) -> Result<SignUp, String> {
+    pub async fn sign_up(&self, terms: &str, email: Option<&str>, name: Option<&str>) -> Result<SignUpOutcome, String> {
         if terms != TERMS_VERSION {
             return Err(format!("Read and accept the current marketplace terms (version {TERMS_VERSION}) first."));
         }
-        let service = self.service()?;
-        let said = service.ask(Method::GET, "/health", None).await.map_err(|cause| cause.to_string())?;
+        let service = self.anonymous_client()?;
+        let said = service.request(Method::GET, "/health", None).await.map_err(|cause| cause.to_string())?;
         let by_admin = "Accounts on this marketplace are created by its administrator. Ask for an API key and set it as \
             `provider.marketplace.api_key`.";
         let email = match (said["accounts"].as_str(), email) {
@@ -70,8 +70,8 @@ impl Marketplace {
         if let Some(name) = name {
             wanted["display_name"] = name.into();
         }
-        let made = service.ask(Method::POST, "/users", Some(&wanted)).await.map_err(|cause| match cause {
-            NoAnswer::Refused(why) if why.contains("there is an account") || why.contains("already exists") => {
+        let made = service.request(Method::POST, "/users", Some(&wanted)).await.map_err(|cause| match cause {
+            MarketplaceError::Refused(why) if why.contains("there is an account") || why.contains("already exists") => {
                 "A marketplace account with this email address already exists. Use a different `--email`, or ask \
                  the marketplace administrator for a new API key."
                     .to_owned()
@@ -79,7 +79,7 @@ impl Marketplace {
             cause => cause.to_string(),
         })?;
         let id = made["id"].as_str().unwrap_or_default().to_owned();
-        Ok(self.made(&made).map_or(SignUp::WaitsForCode(id), SignUp::Made))
+        Ok(self.parse_account(&made).map_or(SignUpOutcome::WaitsForCode(id), SignUpOutcome::Made))
     }
 
     /// Verifies an email address with the code that was sent to it.
@@ -87,14 +87,14 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if the address cannot be verified.
-    pub async fn prove(&self, id: &str, code: &str) -> Result<Account, String> {
+    pub async fn verify_email(&self, id: &str, code: &str) -> Result<Account, String> {
         // The ID becomes part of a URL path, so it must be validated.
         let is_id = !id.is_empty() && id.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
         let path = is_id
             .then(|| format!("/users/{id}/proof"))
             .ok_or("The account ID is invalid. Use the ID that was returned at sign-up.")?;
-        let said = self.service()?.ask(Method::POST, &path, Some(&json!({ "code": code }))).await;
-        self.made(&said.map_err(|cause| cause.to_string())?)
+        let said = self.anonymous_client()?.request(Method::POST, &path, Some(&json!({ "code": code }))).await;
+        self.parse_account(&said.map_err(|cause| cause.to_string())?)
             .ok_or_else(|| "The marketplace did not return an API key.".to_owned())
     }
 
@@ -103,24 +103,25 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if there is no account or the marketplace does not issue a new key.
-    pub async fn renew_key(&self) -> Result<Account, String> {
+    pub async fn rotate_key(&self) -> Result<Account, String> {
         let member = self
             .member()
             .ok_or("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")?;
-        let said = member.service.ask(Method::POST, "/users/me/key", None).await.map_err(|cause| cause.to_string())?;
-        let account = self.made(&said).ok_or("The marketplace did not return an API key.")?;
+        let said =
+            member.service.request(Method::POST, "/users/me/key", None).await.map_err(|cause| cause.to_string())?;
+        let account = self.parse_account(&said).ok_or("The marketplace did not return an API key.")?;
         Ok(Account { secret: member.secret.clone(), ..account })
     }
 
-    fn made(&self, said: &Value) -> Option<Account> {
+    fn parse_account(&self, said: &Value) -> Option<Account> {
         let api_key = said["api_key"].as_str()?.to_owned();
-        let instead_of = mark(&self.configured_key());
+        let instead_of = key_fingerprint(&self.configured_key());
         Some(Account { secret: api_key.clone(), api_key, instead_of })
     }
 
     /// Returns an unauthenticated marketplace client, for use before an account exists.
-    fn service(&self) -> Result<Service, String> {
+    fn anonymous_client(&self) -> Result<MarketplaceClient, String> {
         let config = self.config().ok_or("The marketplace is not configured on this gateway.")?;
-        Service::new(&config.provider.marketplace.base_url, "")
+        MarketplaceClient::new(&config.provider.marketplace.base_url, "")
     }
 }

@@ -6,25 +6,25 @@
 use gateway_config::Publication;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use store::db::sql::{sql, unreadable};
+use store::db::sql::{decode_error, sql};
 use store::identity::Identity;
 
 /// The current version of the terms. Accepting another version does not count as accepting this one.
 pub const TERMS_VERSION: &str = "1";
 
 /// The terms that a buyer accepts.
-pub const BUYING: &str = "Buying: the marketplace receives the model that you are looking for, your region and your maximum price, \
+pub const BUYER_TERMS: &str = "Buying: the marketplace receives the model that you are looking for, your region and your maximum price, \
     and later the token counts of each response. It never receives requests or responses. The supplier that \
     serves a request receives the full request, like any other provider. Only the API keys and teams that you \
     allow can use suppliers.";
 
 /// The terms that a seller accepts.
-pub const SELLING: &str = "Selling: the marketplace receives the name, price, region and address of each model that you publish. \
+pub const SELLER_TERMS: &str = "Selling: the marketplace receives the name, price, region and address of each model that you publish. \
     Buyers' requests then run on your machines, at a lower priority than all of your own requests and within \
     the share of capacity that you set. This gateway can see the content of those requests.";
 
 /// The maximum number of attempts for an update that conflicts with concurrent updates.
-const TRIES: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
 /// The marketplace settings document.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -33,16 +33,16 @@ pub struct Agreement {
     /// The document version, which increases with each change.
     pub version: u64,
     /// The operator's reply to the buying terms.
-    pub buying: Option<Reply>,
+    pub buying: Option<TermsReply>,
     /// The operator's reply to the selling terms.
-    pub selling: Option<Reply>,
+    pub selling: Option<TermsReply>,
     /// The suppliers that each caller can use. Keys are `team:ID` or `key:ID`. Values are supplier IDs, or `*` for all
     /// suppliers.
     pub allowed: BTreeMap<String, BTreeSet<String>>,
     /// The publications by pool, in addition to the configured ones. `None` withdraws a configured publication.
     pub sold: BTreeMap<String, Option<Publication>>,
     /// The offers that the marketplace currently lists, by pool.
-    pub listed: BTreeMap<String, Listed>,
+    pub listed: BTreeMap<String, ListedOffer>,
     /// The public key that verifies the passes signed by the marketplace.
     pub signing_key: Option<String>,
 }
@@ -50,7 +50,7 @@ pub struct Agreement {
 /// An operator's reply to the terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Reply {
+pub struct TermsReply {
     /// Whether the operator accepted the terms.
     pub agrees: bool,
     /// The version of the terms.
@@ -64,7 +64,7 @@ pub struct Reply {
 /// An offer that the marketplace lists.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Listed {
+pub struct ListedOffer {
     /// The offer's ID at the marketplace.
     pub id: String,
     /// The settings with which the offer was published.
@@ -85,15 +85,17 @@ impl Agreement {
 /// Reads the agreement from the database.
 pub(super) async fn read(identity: &Identity) -> Result<Agreement, sqlx::Error> {
     let row = sql("SELECT version, document FROM marketplace_agreement WHERE id = 1");
-    let Some(row) = identity.while_up(identity.database().first(row)).await? else { return Ok(Agreement::default()) };
+    let Some(row) = identity.while_up(identity.database().fetch_optional(row)).await? else {
+        return Ok(Agreement::default());
+    };
     let document = serde_json::from_str(&row.text("document")?);
-    let document: Agreement = document.map_err(|_| unreadable("document", "was written by a different version"))?;
-    Ok(Agreement { version: row.whole("version")?, ..document })
+    let document: Agreement = document.map_err(|_| decode_error("document", "was written by a different version"))?;
+    Ok(Agreement { version: row.unsigned("version")?, ..document })
 }
 
 /// Applies `edit` to the latest stored agreement, retrying if a concurrent update conflicts.
 pub(super) async fn change(identity: &Identity, edit: impl Fn(&mut Agreement)) -> Result<Agreement, sqlx::Error> {
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS_MAX {
         let before = read(identity).await?;
         let mut after = before.clone();
         edit(&mut after);
@@ -101,7 +103,7 @@ pub(super) async fn change(identity: &Identity, edit: impl Fn(&mut Agreement)) -
             return Ok(before);
         }
         after.version = before.version + 1;
-        let text = serde_json::to_string(&after).map_err(|_| unreadable("document", "cannot be serialized"))?;
+        let text = serde_json::to_string(&after).map_err(|_| decode_error("document", "cannot be serialized"))?;
         let query = match before.version {
             0 => sql(
                 "INSERT INTO marketplace_agreement (id, version, document) VALUES (1, $1, $2) ON CONFLICT (id) DO NOTHING",

@@ -1,6 +1,6 @@
 //! Authenticates buyers, who call this gateway with a marketplace pass instead of an API key.
 
-use super::{Deal, Marketplace, Member, REQUEST, RunningSale, SIGNATURE, said};
+use super::{Deal, Marketplace, Member, REQUEST_ID_HEADER, RunningSale, SIGNATURE_HEADER, header_text};
 use crate::error::Error;
 use base::clock;
 use gateway_config::Publication;
@@ -10,24 +10,24 @@ use ledger::model::{
     BucketLimit, NodeId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, TenantLimits,
 };
 use market_protocol::PublicKey;
-use market_protocol::pass::{HEADERS, Pass, Request, Unfit};
+use market_protocol::pass::{HEADERS, Pass, PassError, Request};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use store::identity::{Caller, ModelPatterns, Scopes, Tier};
 
 /// The header that carries the pass signed by the marketplace.
-pub const PASS: HeaderName = HeaderName::from_static(HEADERS[0]);
+pub const PASS_HEADER: HeaderName = HeaderName::from_static(HEADERS[0]);
 
 /// The time for which a request ID is remembered. It exceeds the validity of the request's signature.
-const REMEMBERED_US: u64 = 300_000_000;
+const REPLAY_WINDOW_US: u64 = 300_000_000;
 
 /// The priority of buyers, which is at or below every configurable priority.
-const LAST: Priority = Priority(31);
+const BUYER_PRIORITY: Priority = Priority(31);
 
 /// A request from a buyer.
 #[derive(Debug)]
-pub struct Visit {
+pub struct BuyerRequest {
     member: Arc<Member>,
     pass: Arc<Pass>,
     publication: Publication,
@@ -39,23 +39,27 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns [`Error::BadPass`] if the pass is not valid for this gateway.
-    pub fn visit(&self, headers: &HeaderMap) -> Result<Visit, Error> {
-        let bad = |why: Unfit| Error::BadPass { why: why.to_string() };
+    pub fn authenticate_buyer(&self, headers: &HeaderMap) -> Result<BuyerRequest, Error> {
+        let bad = |why: PassError| Error::BadPass { why: why.to_string() };
         // This is not the buyer's fault, so return an error that makes its gateway try another supplier.
         let nothing_sold = || Error::NoSupplier { why: "this gateway no longer sells the model".to_owned() };
-        let member = self.member().filter(|member| member.sells()).ok_or_else(nothing_sold)?;
+        let member = self.member().filter(|member| member.is_selling()).ok_or_else(nothing_sold)?;
         let key = member.agreement().signing_key.as_deref().and_then(|key| PublicKey::parse(key).ok());
         let endpoint = member.market().endpoint.trim_end_matches('/');
-        let pass =
-            Pass::open(said(headers, &PASS), &key.ok_or_else(nothing_sold)?, endpoint, clock::wall_us() / 1_000_000);
+        let pass = Pass::verify(
+            header_text(headers, &PASS_HEADER),
+            &key.ok_or_else(nothing_sold)?,
+            endpoint,
+            clock::wall_us() / 1_000_000,
+        );
         let pass = Arc::new(pass.map_err(bad)?);
         let publication = member.publications().find(|publication| publication.pool == pass.model);
         let publication = publication.ok_or_else(nothing_sold)?;
-        Ok(Visit { member: member.clone(), pass, publication })
+        Ok(BuyerRequest { member: member.clone(), pass, publication })
     }
 }
 
-impl Visit {
+impl BuyerRequest {
     /// Returns the pool whose capacity was bought.
     pub fn pool(&self) -> &str {
         &self.publication.pool
@@ -67,16 +71,16 @@ impl Visit {
     /// is for sale.
     pub fn caller(&self, limits: &PoolLimits) -> Arc<Caller> {
         let Self { member, pass, publication } = self;
-        let key_id = id("pass", &pass.id);
+        let key_id = derive_id("pass", &pass.id);
         let budget = Some(QuotaLimit::hard(pass.max_nano_usd));
         // A renewed pass has a larger budget and a later expiry, so the expiry serves as the version.
         let of_pass = TenantLimits {
-            quotas: Quotas::default().with(QuotaWindow::Total.money(), budget),
+            quotas: Quotas::default().with(QuotaWindow::Total.budget(), budget),
             ..TenantLimits::unlimited(Scope { kind: ScopeKind::Key, id: key_id }, pass.until_s)
         };
-        let of_all = Scope { kind: ScopeKind::Team, id: id("sold", &publication.pool) };
+        let of_all = Scope { kind: ScopeKind::Team, id: derive_id("sold", &publication.pool) };
         let version = member.began_s.saturating_add(member.agreement().version);
-        let of_all = part(limits, u64::from(publication.share_percent), of_all, version);
+        let of_all = buyer_limits(limits, u64::from(publication.share_percent), of_all, version);
         Arc::new(Caller {
             key_id,
             key_name: format!("buyer {}", pass.buyer).into(),
@@ -84,8 +88,8 @@ impl Visit {
             user: None,
             team: None,
             tier: Tier::External,
-            priority: LAST,
-            ceiling: LAST,
+            priority: BUYER_PRIORITY,
+            ceiling: BUYER_PRIORITY,
             tenants: Arc::new([of_pass, of_all]),
             session: None,
             models: ModelPatterns::new([&pass.model]),
@@ -108,40 +112,40 @@ impl Visit {
     /// Returns [`Error::BadPass`] if verification fails, or [`Error::KeysUndecided`] if there is no leader.
     pub async fn accept(&self, headers: &HeaderMap, body: &str, own: [u8; 16]) -> Result<(Deal, RunningSale), Error> {
         let Self { member, pass, publication } = self;
-        let request = said(headers, &REQUEST);
-        let signed = said(headers, &SIGNATURE);
+        let request = header_text(headers, &REQUEST_ID_HEADER);
+        let signed = header_text(headers, &SIGNATURE_HEADER);
         let (at_s, signature) = signed.split_once('.').unwrap_or_default();
         let asked = Request { pass: &pass.id, id: request, body, at_s: at_s.parse().unwrap_or(0) };
-        let checked = pass.check(&asked, signature, clock::wall_us() / 1_000_000);
+        let checked = pass.verify_request(&asked, signature, clock::wall_us() / 1_000_000);
         checked.map_err(|why| Error::BadPass { why: why.to_string() })?;
         let claim = Op::Claim {
-            key: id(&pass.id, request),
+            key: derive_id(&pass.id, request),
             node: NodeId(member.leader.group().identity().node_id),
             request: own,
-            asked: id("asked", body),
-            ttl_us: REMEMBERED_US,
+            asked: derive_id("asked", body),
+            ttl_us: REPLAY_WINDOW_US,
         };
         match member.leader.propose(vec![claim]).await.as_deref() {
             Ok([Outcome::Done]) => {}
             Ok(_) => return Err(Error::BadPass { why: "this request ID has already been used".to_owned() }),
             Err(_) => return Err(Error::KeysUndecided),
         }
-        let sale = member.sales.begin(&publication.pool.as_str().into());
+        let sale = member.sales.start(&publication.pool.as_str().into());
         let proof = json!({ "body": body, "at_s": asked.at_s, "signature": signature });
         let of = [request.to_owned(), pass.id.clone()];
         let deal =
-            Deal::sold(&member.reports, of, &pass.model.as_str().into(), pass.price, (proof, sale.ended.clone()));
+            Deal::for_sale(&member.reports, of, &pass.model.as_str().into(), pass.price, (proof, sale.ended.clone()));
         Ok((deal, sale))
     }
 }
 
-fn id(of: &str, name: &str) -> [u8; 16] {
+fn derive_id(of: &str, name: &str) -> [u8; 16] {
     let hash = Sha256::new().chain_update(of).chain_update([0]).chain_update(name).finalize();
     std::array::from_fn(|at| hash[at])
 }
 
 /// Returns `percent` of a pool's limits, to be shared by all buyers.
-fn part(limits: &PoolLimits, percent: u64, scope: Scope, version: u64) -> TenantLimits {
+fn buyer_limits(limits: &PoolLimits, percent: u64, scope: Scope, version: u64) -> TenantLimits {
     let of = |units: u64| (units.saturating_mul(percent) / 100).max(1);
     let bucket = |limit: Option<BucketLimit>| {
         limit.map(|mut limit| {
@@ -171,11 +175,11 @@ mod tests {
             ..PoolLimits::default()
         };
         let scope = Scope { kind: ScopeKind::Team, id: [1; 16] };
-        let half = part(&limits, 50, scope, 1);
+        let half = buyer_limits(&limits, 50, scope, 1);
         assert_eq!(
             (half.concurrent, half.requests.unwrap().rate, half.requests.unwrap().burst),
             (Some(4), Rate::per_sec(5), 10)
         );
-        assert_eq!(part(&limits, 1, scope, 1).concurrent, Some(1));
+        assert_eq!(buyer_limits(&limits, 1, scope, 1).concurrent, Some(1));
     }
 }

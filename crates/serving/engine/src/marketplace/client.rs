@@ -5,16 +5,16 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// The timeout for marketplace calls that a request may be waiting on.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for submitting usage reports. It is long because no request waits on it, and an interrupted batch must
 /// be sent again.
-const BOOKS_MAX: Duration = Duration::from_secs(60);
+const USAGE_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a marketplace response.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The reason that a marketplace call returned no usable response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NoAnswer {
+pub(crate) enum MarketplaceError {
     /// The marketplace is unreachable or failing.
     #[error("the marketplace is unreachable: {0}")]
     Away(String),
@@ -25,13 +25,13 @@ pub(crate) enum NoAnswer {
 
 /// An HTTP client for the marketplace.
 #[derive(Clone)]
-pub(super) struct Service {
+pub(super) struct MarketplaceClient {
     http: reqwest::Client,
     base_url: String,
     key: String,
 }
 
-impl std::fmt::Debug for Service {
+impl std::fmt::Debug for MarketplaceClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Service")
             .field("base_url", &gateway_config::redact::url(&self.base_url))
@@ -39,7 +39,7 @@ impl std::fmt::Debug for Service {
     }
 }
 
-impl Service {
+impl MarketplaceClient {
     /// Creates a client that authenticates with the account's API key.
     ///
     /// # Errors
@@ -55,27 +55,32 @@ impl Service {
     ///
     /// # Errors
     ///
-    /// Returns [`NoAnswer`] if the marketplace is unavailable or rejects the request.
-    pub(super) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, NoAnswer> {
-        self.ask_within(ANSWER_MAX, method, path, body).await
+    /// Returns [`MarketplaceError`] if the marketplace is unavailable or rejects the request.
+    pub(super) async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, MarketplaceError> {
+        self.request_with_timeout(RESPONSE_TIMEOUT, method, path, body).await
     }
 
     /// Submits usage reports for billing.
     ///
     /// # Errors
     ///
-    /// Returns [`NoAnswer`] if the marketplace is unavailable or rejects the request.
-    pub(super) async fn send_rows(&self, rows: &Value) -> Result<Value, NoAnswer> {
-        self.ask_within(BOOKS_MAX, Method::POST, "/v1/marketplace/usage", Some(rows)).await
+    /// Returns [`MarketplaceError`] if the marketplace is unavailable or rejects the request.
+    pub(super) async fn send_reports(&self, rows: &Value) -> Result<Value, MarketplaceError> {
+        self.request_with_timeout(USAGE_REPORT_TIMEOUT, Method::POST, "/v1/marketplace/usage", Some(rows)).await
     }
 
-    async fn ask_within(
+    async fn request_with_timeout(
         &self,
         within: Duration,
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<Value, NoAnswer> {
+    ) -> Result<Value, MarketplaceError> {
         let mut request = self.http.request(method, format!("{}{path}", self.base_url)).timeout(within);
         if !self.key.is_empty() {
             request = request.bearer_auth(&self.key);
@@ -83,14 +88,14 @@ impl Service {
         if let Some(body) = body {
             request = request.json(body);
         }
-        let away = |error: reqwest::Error| NoAnswer::Away(net::root_cause(&error.without_url()));
+        let away = |error: reqwest::Error| MarketplaceError::Away(net::root_cause(&error.without_url()));
         let mut answer = request.send().await.map_err(away)?;
         let status = answer.status();
         let mut read = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(away)? {
             read.extend_from_slice(&piece);
-            if read.len() > ANSWER_BYTES_MAX {
-                return Err(NoAnswer::Away("the response is too large".to_owned()));
+            if read.len() > RESPONSE_BYTES_MAX {
+                return Err(MarketplaceError::Away("the response is too large".to_owned()));
             }
         }
         let said: Value = serde_json::from_slice(&read).unwrap_or_default();
@@ -101,8 +106,8 @@ impl Service {
         };
         match status.as_u16() {
             200..=299 => Ok(said),
-            400..=499 if status.as_u16() != 429 => Err(NoAnswer::Refused(message())),
-            _ => Err(NoAnswer::Away(message())),
+            400..=499 if status.as_u16() != 429 => Err(MarketplaceError::Refused(message())),
+            _ => Err(MarketplaceError::Away(message())),
         }
     }
 }

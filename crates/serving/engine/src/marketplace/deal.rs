@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The marker that a supplier appends to a stream that it preempts. It is an SSE comment, so model output cannot be
 /// mistaken for it.
-pub const TAKEN_BACK: &[u8] = b"\n: capacity taken back\n\n";
+pub const PREEMPTED_MARKER: &[u8] = b"\n: capacity taken back\n\n";
 
 /// A response that is bought or sold. Clones refer to the same deal.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ enum Side {
 }
 
 impl Deal {
-    pub(super) fn bought(
+    pub(super) fn for_purchase(
         reports: &Reports,
         signing: &Arc<SigningKey>,
         [request, pass]: [String; 2],
@@ -53,7 +53,7 @@ impl Deal {
         Self::new(reports, [request, pass], &supplier.model, supplier.price, side)
     }
 
-    pub(super) fn sold(
+    pub(super) fn for_sale(
         reports: &Reports,
         [request, pass]: [String; 2],
         model: &Arc<str>,
@@ -91,19 +91,19 @@ impl Deal {
         }
         let written = match side {
             Side::Buyer { signing, spent } => {
-                spent.fetch_add(price.total(price.of(tokens)), Ordering::Relaxed);
+                spent.fetch_add(price.total(price.cost(tokens)), Ordering::Relaxed);
                 row["receipt"] = sign_receipt(signing, request, pass, tokens).into();
-                reports.put("buyer", &row)
+                reports.enqueue("buyer", &row)
             }
             // A preempted response is not billed.
             Side::Supplier { ended, .. } if ended.is_cancelled() => return,
             Side::Supplier { asked, .. } => {
                 row["asked"] = asked.clone();
-                reports.put("supplier", &row)
+                reports.enqueue("supplier", &row)
             }
         };
         *report_written.lock() = Some(written);
-        commission.store(price.commission(price.of(tokens)), Ordering::Release);
+        commission.store(price.commission(price.cost(tokens)), Ordering::Release);
     }
 
     /// Returns a receiver that completes when the report is on disk. Only the first call after [`Self::end`] gets one.
@@ -123,7 +123,7 @@ impl Deal {
     }
 
     /// Returns whether this gateway, as the supplier, reclaimed the capacity that the response was using.
-    pub fn was_taken_back(&self) -> bool {
+    pub fn was_preempted(&self) -> bool {
         matches!(&self.0.side, Side::Supplier { ended, .. } if ended.is_cancelled())
     }
 }

@@ -1,8 +1,8 @@
 //! Marketplace background work: reloads the agreement, sends usage reports and, on the leader, keeps the marketplace's
 //! listings up to date.
 
-use super::agreement::{self, Listed};
-use super::{Marketplace, Member, NoAnswer};
+use super::agreement::{self, ListedOffer};
+use super::{Marketplace, MarketplaceError, Member};
 use base::clock;
 use futures_util::future::{BoxFuture, join_all};
 use gateway_config::Publication;
@@ -15,21 +15,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The interval at which usage reports are sent.
-const TELL_EVERY: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which reports that could not be written to disk are retried.
-const SAVE_EVERY: Duration = Duration::from_secs(5);
+const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the agreement is reloaded and the marketplace's health is checked.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which supplier health is reported.
-const HEALTH_EVERY: Duration = Duration::from_secs(60);
+const HEALTH_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval between a selling gateway's heartbeats. The marketplace waits one minute for a heartbeat.
-const ALIVE_EVERY: Duration = Duration::from_secs(20);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 /// The setting name that announces a changed agreement in the settings exchange between nodes.
-const AGREEMENT: &str = "marketplace/agreement";
+const AGREEMENT_SETTING: &str = "marketplace/agreement";
 /// The maximum time that another node can take to read the agreement. The exchange adds the measured round trip.
-const LOOK_WITHIN: Duration = Duration::from_secs(1);
+const PEER_RELOAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after a failed marketplace call.
-const REST: Duration = Duration::from_secs(5);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Returns whether the deadline `at` has passed and, if so, sets it to `every` from now.
 fn is_due(at: &mut Duration, every: Duration) -> bool {
@@ -47,7 +47,7 @@ impl Marketplace {
         jobs.supervise(Job::new("marketplace"), self.clone(), |marketplace, reporter| {
             Box::pin(marketplace.run(reporter))
         });
-        let schedule = Schedule::every(SAVE_EVERY).with_final_run();
+        let schedule = Schedule::every(SAVE_RETRY_INTERVAL).with_final_run();
         jobs.schedule(Job::new("marketplace-reports"), schedule, self.clone(), |marketplace| {
             Box::pin(async move {
                 if let Some(member) = marketplace.member() {
@@ -59,102 +59,107 @@ impl Marketplace {
     }
 
     async fn run(&self, reporter: &Reporter) {
-        let [mut look, mut alive, mut health] = [Duration::ZERO, Duration::ZERO, clock::boot() + HEALTH_EVERY];
+        let [mut look, mut alive, mut health] =
+            [Duration::ZERO, Duration::ZERO, clock::boot() + HEALTH_REPORT_INTERVAL];
         let mut rests_until = Duration::ZERO;
         loop {
             if let Some(member) = self.member() {
-                if is_due(&mut look, LOOK_EVERY) {
-                    member.look().await;
-                    if member.buys() {
-                        member.supply.look().await;
+                if is_due(&mut look, POLL_INTERVAL) {
+                    member.reload_agreement().await;
+                    if member.is_buying() {
+                        member.supply.check_health().await;
                     }
                 }
-                let takes_part = !member.market().offline_mode && (member.buys() || member.sells());
-                if takes_part && member.buys() && is_due(&mut health, HEALTH_EVERY) {
+                let takes_part = !member.market().offline_mode && (member.is_buying() || member.is_selling());
+                if takes_part && member.is_buying() && is_due(&mut health, HEALTH_REPORT_INTERVAL) {
                     member.send_health().await;
                 }
                 if !takes_part {
                     reporter.skip();
                 } else if clock::boot() >= rests_until {
-                    let attended = member.attend(&mut alive).await;
+                    let attended = member.send_updates(&mut alive).await;
                     reporter.report(&attended);
                     if attended.is_err() {
-                        rests_until = clock::boot() + REST;
+                        rests_until = clock::boot() + FAILURE_BACKOFF;
                     }
                 }
             }
-            tokio::time::sleep(TELL_EVERY).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
         }
     }
 
     /// Handles another node's notification that the agreement has changed. Returns `None` for any other message.
-    pub fn asked_to_look(&self, message: &SettingsMessage) -> Option<BoxFuture<'static, ()>> {
-        message.known.iter().find(|known| known.name == AGREEMENT)?;
+    pub fn handle_reload_request(&self, message: &SettingsMessage) -> Option<BoxFuture<'static, ()>> {
+        message.known.iter().find(|known| known.name == AGREEMENT_SETTING)?;
         let member = self.member();
         Some(Box::pin(async move {
             if let Some(member) = member {
-                member.look().await;
+                member.reload_agreement().await;
             }
         }))
     }
 }
 
 impl Member {
-    async fn look(&self) {
+    async fn reload_agreement(&self) {
         if self.identity.database_is_down() {
             return;
         }
         match agreement::read(&self.identity).await {
-            Ok(agreement) => self.keep(agreement),
+            Ok(agreement) => self.cache_agreement(agreement),
             Err(error) => tracing::warn!(%error, "failed to read the marketplace settings"),
         }
     }
 
     /// Notifies the other nodes to reload the agreement. A node that does not respond reloads it within seconds anyway.
-    pub(super) async fn have_others_look(&self) {
+    pub(super) async fn notify_peers(&self) {
         let group = self.leader.group();
         let own = group.identity().node_id;
         let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
         let told = others.map(|id| {
-            let known = KnownSetting { name: AGREEMENT.to_owned(), version: Version::default(), is_overruled: false };
-            group.exchange(id, SettingsMessage { given: Vec::new(), known: vec![known] }, LOOK_WITHIN)
+            let known =
+                KnownSetting { name: AGREEMENT_SETTING.to_owned(), version: Version::default(), is_overruled: false };
+            group.exchange(id, SettingsMessage { given: Vec::new(), known: vec![known] }, PEER_RELOAD_TIMEOUT)
         });
         join_all(told).await;
     }
 
     /// Registers the cluster's public signing key if the gateway buys or sells and has not registered it yet. Any node
     /// can do this.
-    pub(super) async fn introduce(&self) {
-        if !self.market().offline_mode && (self.buys() || self.sells()) && !self.is_introduced.load(Ordering::Relaxed) {
+    pub(super) async fn ensure_key_registered(&self) {
+        if !self.market().offline_mode
+            && (self.is_buying() || self.is_selling())
+            && !self.is_introduced.load(Ordering::Relaxed)
+        {
             // The background job retries on its next iteration.
-            let _ = self.tell_key().await;
+            let _ = self.register_key().await;
         }
     }
 
-    async fn tell_key(&self) -> Result<(), String> {
-        let signing = self.signing().ok_or("the cluster has no ID yet")?;
-        let said = json!({ "public_key": signing.public().to_string() });
-        self.ask(Method::PUT, "/users/me/gateway-key", Some(&said)).await?;
+    async fn register_key(&self) -> Result<(), String> {
+        let signing = self.signing_key().ok_or("the cluster has no ID yet")?;
+        let said = json!({ "public_key": signing.public_key().to_string() });
+        self.request(Method::PUT, "/users/me/gateway-key", Some(&said)).await?;
         self.is_introduced.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Sends pending usage reports. On the leader, also sends the signing key, the listings and the heartbeat.
-    async fn attend(&self, alive: &mut Duration) -> Result<(), String> {
+    async fn send_updates(&self, alive: &mut Duration) -> Result<(), String> {
         // Reports go first, so that responses are paid for even if publishing fails.
-        while self.reports.send_waiting(&self.service).await? > 0 {}
+        while self.reports.send_pending(&self.service).await? > 0 {}
         if !self.leader.group().leadership().borrow().is_leader {
             return Ok(());
         }
         if !self.is_introduced.load(Ordering::Relaxed) {
-            self.tell_key().await?;
+            self.register_key().await?;
         }
         self.publish().await?;
-        if self.sells() && is_due(alive, ALIVE_EVERY) {
+        if self.is_selling() && is_due(alive, HEARTBEAT_INTERVAL) {
             let here = json!({ "endpoint": self.market().endpoint });
-            match self.service.ask(Method::POST, "/services/alive", Some(&here)).await {
+            match self.service.request(Method::POST, "/services/alive", Some(&here)).await {
                 // Older marketplace versions reject heartbeats.
-                Ok(_) | Err(NoAnswer::Refused(_)) => {}
+                Ok(_) | Err(MarketplaceError::Refused(_)) => {}
                 Err(cause) => return Err(cause.to_string()),
             }
         }
@@ -164,14 +169,14 @@ impl Member {
     /// Reports supplier performance on a best-effort basis.
     async fn send_health(&self) {
         for health in self.supply.take_health() {
-            if let Err(cause) = self.ask(Method::POST, "/v1/marketplace/health", Some(&health)).await {
+            if let Err(cause) = self.request(Method::POST, "/v1/marketplace/health", Some(&health)).await {
                 tracing::debug!(cause, "failed to report a supplier's performance to the marketplace");
             }
         }
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, String> {
-        self.service.ask(method, path, body).await.map_err(|cause: NoAnswer| cause.to_string())
+    async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, String> {
+        self.service.request(method, path, body).await.map_err(|cause: MarketplaceError| cause.to_string())
     }
 
     /// Synchronizes the marketplace's listings with the current publications.
@@ -186,20 +191,20 @@ impl Member {
             }
             (publication.pool.clone(), publication)
         };
-        let wanted: BTreeMap<String, Publication> = match self.sells() {
+        let wanted: BTreeMap<String, Publication> = match self.is_selling() {
             true => self.publications().map(placed).collect(),
             false => BTreeMap::new(),
         };
-        let is_listed = |listed: &Listed| {
+        let is_listed = |listed: &ListedOffer| {
             listed.endpoint == endpoint && wanted.get(&listed.publication.pool) == Some(&listed.publication)
         };
         let mut listed = agreement.listed.clone();
         let mut signing_key = agreement.signing_key.clone();
         for (pool, gone) in agreement.listed.iter().filter(|(_, listed)| !is_listed(listed)) {
             if !wanted.contains_key(pool) || gone.endpoint != endpoint {
-                match self.service.ask(Method::DELETE, &format!("/services/{}", gone.id), None).await {
+                match self.service.request(Method::DELETE, &format!("/services/{}", gone.id), None).await {
                     // The listing may already have been deleted.
-                    Ok(_) | Err(NoAnswer::Refused(_)) => {}
+                    Ok(_) | Err(MarketplaceError::Refused(_)) => {}
                     Err(cause) => return Err(cause.to_string()),
                 }
             }
@@ -220,7 +225,7 @@ impl Member {
             if !publication.reference.is_empty() {
                 service["reference"] = publication.reference.as_str().into();
             }
-            let said = match self.ask(Method::POST, "/services", Some(&service)).await {
+            let said = match self.request(Method::POST, "/services", Some(&service)).await {
                 Ok(said) => said,
                 Err(cause) => {
                     refused = Err(format!("{pool}: {cause}"));
@@ -229,7 +234,7 @@ impl Member {
             };
             let id = said["id"].as_str().unwrap_or_default().to_owned();
             signing_key = said["signing_key"].as_str().map(str::to_owned);
-            let offer = Listed { id, publication: publication.clone(), endpoint: endpoint.clone() };
+            let offer = ListedOffer { id, publication: publication.clone(), endpoint: endpoint.clone() };
             listed.insert(pool.clone(), offer);
             tracing::info!(pool, "published a model on the marketplace");
         }
@@ -239,7 +244,7 @@ impl Member {
         let change = agreement::change(&self.identity, |it| {
             (it.listed, it.signing_key) = (listed.clone(), signing_key.clone());
         });
-        self.keep(change.await.map_err(|error| error.to_string())?);
+        self.cache_agreement(change.await.map_err(|error| error.to_string())?);
         refused
     }
 }

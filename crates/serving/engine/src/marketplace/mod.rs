@@ -14,17 +14,17 @@ mod reports;
 mod sales;
 mod supplier_cache;
 
-pub use account::{Account, SignUp};
-pub use agreement::{Agreement, BUYING, Listed, Reply, SELLING, TERMS_VERSION};
-pub use buyer_auth::PASS;
-pub use deal::{Deal, TAKEN_BACK};
+pub use account::{Account, SignUpOutcome};
+pub use agreement::{Agreement, BUYER_TERMS, ListedOffer, SELLER_TERMS, TERMS_VERSION, TermsReply};
+pub use buyer_auth::PASS_HEADER;
+pub use deal::{Deal, PREEMPTED_MARKER};
 pub use sales::RunningSale;
 
 use crate::error::Error;
 use crate::rejection::FREE_TIER;
 use crate::routing::Target;
 use base::clock;
-use client::{NoAnswer, Service};
+use client::{MarketplaceClient, MarketplaceError};
 use gateway_config::{Config, Publication};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use ledger::model::{QuotaWindow, TenantLimits};
@@ -41,20 +41,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::identity::{Caller, Identity, Limits, ZoneName};
-use supplier_cache::Supply;
+use supplier_cache::SupplierCache;
 
 /// The header that carries the buyer's request ID.
-const REQUEST: HeaderName = HeaderName::from_static(HEADERS[1]);
+const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(HEADERS[1]);
 /// The header that carries the signing time in Unix seconds and the signature, separated by a period.
-const SIGNATURE: HeaderName = HeaderName::from_static(HEADERS[2]);
+const SIGNATURE_HEADER: HeaderName = HeaderName::from_static(HEADERS[2]);
 
 /// This node's handle to the marketplace. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct Marketplace(Arc<Shared>);
+pub struct Marketplace(Arc<MarketplaceState>);
 
 #[derive(Debug, Default)]
-struct Shared {
-    parts: Option<Parts>,
+struct MarketplaceState {
+    parts: Option<MemberParts>,
     /// The membership, or `None` if the gateway has no account.
     member: RwLock<Option<Arc<Member>>>,
     /// Whether any model is for sale. The flag is cached because every request checks it.
@@ -63,7 +63,7 @@ struct Shared {
 
 /// The dependencies needed to build a `Member`.
 #[derive(Debug)]
-struct Parts {
+struct MemberParts {
     config: Config,
     identity: Identity,
     leader: Leader,
@@ -78,8 +78,8 @@ struct Member {
     config: Config,
     identity: Identity,
     leader: Leader,
-    service: Service,
-    supply: Supply,
+    service: MarketplaceClient,
+    supply: SupplierCache,
     reports: Reports,
     sales: Sales,
     is_selling: Arc<AtomicBool>,
@@ -107,7 +107,7 @@ pub struct Purchase {
 
 impl Marketplace {
     /// Returns a disabled marketplace that neither buys nor sells.
-    pub fn off() -> Self {
+    pub fn disabled() -> Self {
         Self::default()
     }
 
@@ -119,14 +119,14 @@ impl Marketplace {
     pub fn new(config: &Config, identity: Identity, leader: Leader, data_dir: &Path) -> Result<Self, String> {
         let key = config.provider.marketplace.api_key.reveal();
         let key = key.map_err(|error| format!("provider.marketplace.api_key: {error}"))?;
-        let parts = Parts {
+        let parts = MemberParts {
             config: config.clone(),
             identity,
             leader,
             folder: data_dir.join("marketplace"),
             configured_key: key.clone(),
         };
-        let shared = Shared { parts: Some(parts), ..Shared::default() };
+        let shared = MarketplaceState { parts: Some(parts), ..MarketplaceState::default() };
         let marketplace = Self(Arc::new(shared));
         let key = key.trim();
         if !key.is_empty() {
@@ -138,7 +138,7 @@ impl Marketplace {
     /// Switches to an account that was created by command. An API key that was added to the configuration later takes
     /// precedence.
     pub fn set_account(&self, account: &Account) {
-        let is_overruled = account.instead_of != account::mark(&self.configured_key());
+        let is_overruled = account.instead_of != account::key_fingerprint(&self.configured_key());
         let is_known = self.member().is_some_and(|member| member.api_key == account.api_key);
         if is_overruled || is_known {
             return;
@@ -149,13 +149,13 @@ impl Marketplace {
     }
 
     fn join(&self, api_key: &str, secret: &str) -> Result<(), String> {
-        let Some(Parts { config, identity, leader, folder, .. }) = &self.0.parts else { return Ok(()) };
+        let Some(MemberParts { config, identity, leader, folder, .. }) = &self.0.parts else { return Ok(()) };
         let market = &config.provider.marketplace;
-        let service = Service::new(&market.base_url, api_key)?;
+        let service = MarketplaceClient::new(&market.base_url, api_key)?;
         std::fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let before = self.member();
         let member = Member {
-            supply: Supply::open(service.clone(), market, folder.join("found.json")),
+            supply: SupplierCache::open(service.clone(), market, folder.join("found.json")),
             reports: before
                 .as_ref()
                 .map_or_else(|| Reports::open(folder.join("reports")), |member| member.reports.clone()),
@@ -197,8 +197,8 @@ impl Marketplace {
     }
 
     /// Returns the reason that a caller cannot use any supplier, or `None` if the caller can.
-    pub fn bars(&self, caller: &Caller) -> Option<&'static str> {
-        let Some(member) = self.member().filter(|member| member.buys()) else {
+    pub fn denial_reason(&self, caller: &Caller) -> Option<&'static str> {
+        let Some(member) = self.member().filter(|member| member.is_buying()) else {
             return Some(
                 "buying is disabled on this gateway (an administrator can enable it with `gateway marketplace \
                  enable --buy`)",
@@ -222,12 +222,12 @@ impl Marketplace {
     pub async fn suppliers(&self, model: &Arc<str>, caller: &Caller) -> Result<Vec<Arc<Target>>, Error> {
         let none = |why: String| Error::NoSupplier { why };
         let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
-        let (found, _) = member.supply.of(model).await.map_err(|cause| none(cause.to_string()))?;
+        let (found, _) = member.supply.get(model).await.map_err(|cause| none(cause.to_string()))?;
         let agreement = member.agreement();
         let may_reach = |target: &Arc<Target>| {
             let supplier = target.supplier.as_ref();
             supplier.is_some_and(|supplier| agreement.allows(caller.key_id, caller.team, Some(&supplier.id)))
-                && caller.regions().is_none_or(|regions| target.is_within(regions, model))
+                && caller.regions().is_none_or(|regions| target.is_in_regions(regions, model))
         };
         Ok(found.into_iter().filter(may_reach).collect())
     }
@@ -237,7 +237,7 @@ impl Marketplace {
         let member = self.member()?;
         let requests_per_day = member.config.provider.marketplace.free_tier_limit;
         let limits = Limits { time_zone: ZoneName::parse("UTC").unwrap_or_default(), ..Limits::default() };
-        let limits = limits.with(QuotaWindow::Day.requests(), requests_per_day);
+        let limits = limits.with_quota(QuotaWindow::Day.requests(), requests_per_day);
         (requests_per_day > 0).then(|| limits.tenant(FREE_TIER, member.began_s))
     }
 
@@ -245,7 +245,7 @@ impl Marketplace {
     pub fn purchase(&self, target: &Target, request: &str, body: &[u8]) -> Option<Purchase> {
         let member = self.member()?;
         let supplier = target.supplier.as_ref()?;
-        let signing = member.signing()?;
+        let signing = member.signing_key()?;
         let pass = supplier.pass();
         let at_s = clock::wall_us() / 1_000_000;
         let body = hex::encode(Sha256::digest(body));
@@ -256,19 +256,19 @@ impl Marketplace {
         let [Some(pass_sealed), Some(id), Some(signature)] = said.map(header) else { return None };
         let headers = [pass_sealed, id, signature];
         let of = [request.to_owned(), pass.id.clone()];
-        let deal = Deal::bought(&member.reports, &signing, of, supplier);
-        if supplier.is_short() {
+        let deal = Deal::for_purchase(&member.reports, &signing, of, supplier);
+        if supplier.needs_renewal() {
             let supply = member.supply.clone();
             let model = supplier.model.clone();
-            tokio::spawn(async move { supply.renew(&model).await });
+            tokio::spawn(async move { supply.renew_passes(&model).await });
         }
         Some(Purchase { headers, deal })
     }
 
     /// Renews the passes for a model after a supplier rejected a pass as exhausted.
-    pub async fn renew(&self, model: &Arc<str>) {
+    pub async fn renew_passes(&self, model: &Arc<str>) {
         if let Some(member) = self.member() {
-            member.supply.renew(model).await;
+            member.supply.renew_passes(model).await;
         }
     }
 
@@ -278,13 +278,13 @@ impl Marketplace {
     }
 
     /// Returns whether the maximum price is unset, which prevents buying even if the operator has accepted the terms.
-    pub fn is_without_price(&self) -> bool {
+    pub fn is_max_price_unset(&self) -> bool {
         self.config().is_some_and(|config| config.provider.marketplace.max_price_usd_per_million <= 0.0)
     }
 
     /// Returns the marketplace status as shown to operators.
-    pub fn shown(&self) -> Value {
-        let terms = json!({ "version": TERMS_VERSION, "buying": BUYING, "selling": SELLING });
+    pub fn status_json(&self) -> Value {
+        let terms = json!({ "version": TERMS_VERSION, "buying": BUYER_TERMS, "selling": SELLER_TERMS });
         let Some(member) = self.member() else {
             return json!({
                 "account": false, "buys": false, "sells": false, "terms": terms,
@@ -296,7 +296,7 @@ impl Marketplace {
         let agreement = member.agreement();
         let market = &member.config.provider.marketplace;
         json!({
-            "account": true, "buys": member.buys(), "sells": member.sells(), "marketplace": gateway_config::redact::url(&market.base_url),
+            "account": true, "buys": member.is_buying(), "sells": member.is_selling(), "marketplace": gateway_config::redact::url(&market.base_url),
             "buying": agreement.buying, "selling": agreement.selling, "allowed": agreement.allowed,
             "published": member.publications().collect::<Vec<_>>(), "listed": agreement.listed, "terms": terms,
         })
@@ -307,17 +307,17 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if there is no account or the database is unavailable.
-    pub async fn change(&self, edit: impl Fn(&mut Agreement)) -> Result<(), NotChanged> {
-        let member = self.member().ok_or(NotChanged::NoAccount)?;
-        let agreement = agreement::change(&member.identity, edit).await.map_err(NotChanged::Database)?;
-        member.keep(agreement);
+    pub async fn update_agreement(&self, edit: impl Fn(&mut Agreement)) -> Result<(), AgreementError> {
+        let member = self.member().ok_or(AgreementError::NoAccount)?;
+        let agreement = agreement::change(&member.identity, edit).await.map_err(AgreementError::Database)?;
+        member.cache_agreement(agreement);
         // The next request can arrive at any node, so all nodes must be ready to serve it.
-        tokio::join!(member.introduce(), member.have_others_look());
+        tokio::join!(member.ensure_key_registered(), member.notify_peers());
         Ok(())
     }
 
     /// Validates a publication for this gateway. Returns the invalid field and a message, if there is a problem.
-    pub fn problem(&self, publication: &Publication) -> Option<(&'static str, String)> {
+    pub fn validate_publication(&self, publication: &Publication) -> Option<(&'static str, String)> {
         let member = self.member()?;
         let no_endpoint = member.config.provider.marketplace.endpoint.is_empty();
         let no_endpoint = no_endpoint.then(|| {
@@ -335,13 +335,13 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if buying is disabled or discovery fails.
-    pub async fn found(&self, model: &str) -> Result<Vec<Value>, String> {
+    pub async fn list_suppliers(&self, model: &str) -> Result<Vec<Value>, String> {
         let member = self
             .member()
-            .filter(|member| member.buys())
+            .filter(|member| member.is_buying())
             .ok_or("Buying is disabled on this gateway. Enable it with `gateway marketplace enable --buy`.")?;
-        let (found, _) = member.supply.of(&model.into()).await.map_err(|cause| cause.to_string())?;
-        Ok(supplier_cache::shown(&found))
+        let (found, _) = member.supply.get(&model.into()).await.map_err(|cause| cause.to_string())?;
+        Ok(supplier_cache::to_json(&found))
     }
 
     /// Returns the account's balance and a daily summary of purchases and sales.
@@ -349,11 +349,11 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if there is no account, the terms are not accepted, or the marketplace request fails.
-    pub async fn spend(&self) -> Result<Value, String> {
+    pub async fn spend_summary(&self) -> Result<Value, String> {
         let member = self
             .member()
             .ok_or("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")?;
-        if !member.buys() && !member.sells() {
+        if !member.is_buying() && !member.is_selling() {
             return Err(
                 "This gateway has not accepted the marketplace terms. Run `gateway marketplace enable` to review \
                  and accept them."
@@ -361,7 +361,7 @@ impl Marketplace {
             );
         }
         let ask = async |path: &str| {
-            member.service.ask(Method::GET, path, None).await.map_err(|cause: NoAnswer| cause.to_string())
+            member.service.request(Method::GET, path, None).await.map_err(|cause: MarketplaceError| cause.to_string())
         };
         let account = ask("/users/me").await?;
         let summary = ask("/usage/summary").await?;
@@ -371,7 +371,7 @@ impl Marketplace {
 
 /// The reason that the agreement could not be updated.
 #[derive(Debug)]
-pub enum NotChanged {
+pub enum AgreementError {
     /// The gateway has no marketplace account.
     NoAccount,
     /// The database is unavailable.
@@ -384,13 +384,13 @@ impl Member {
     }
 
     /// Replaces the cached agreement unless `agreement` is older.
-    fn keep(&self, agreement: Agreement) {
+    fn cache_agreement(&self, agreement: Agreement) {
         let mut known = self.agreement.write();
         if agreement.version >= known.version {
             *known = Arc::new(agreement);
         }
         drop(known);
-        self.is_selling.store(self.sells(), Ordering::Relaxed);
+        self.is_selling.store(self.is_selling(), Ordering::Relaxed);
     }
 
     fn market(&self) -> &gateway_config::Marketplace {
@@ -398,19 +398,21 @@ impl Member {
     }
 
     /// Returns whether the current terms are accepted. A reply given by command overrides the configuration.
-    fn agrees(&self, said: Option<&Reply>) -> bool {
+    fn has_accepted_terms(&self, said: Option<&TermsReply>) -> bool {
         match said {
             Some(reply) => reply.agrees && reply.terms == TERMS_VERSION,
             None => self.market().enabled && self.market().consent == TERMS_VERSION,
         }
     }
 
-    fn buys(&self) -> bool {
-        self.agrees(self.agreement().buying.as_ref())
+    fn is_buying(&self) -> bool {
+        self.has_accepted_terms(self.agreement().buying.as_ref())
     }
 
-    fn sells(&self) -> bool {
-        self.market().sells && self.agrees(self.agreement().selling.as_ref()) && self.publications().next().is_some()
+    fn is_selling(&self) -> bool {
+        self.market().sells
+            && self.has_accepted_terms(self.agreement().selling.as_ref())
+            && self.publications().next().is_some()
     }
 
     /// Returns the publications that are for sale. Changes made by command override the configuration.
@@ -423,18 +425,18 @@ impl Member {
 
     /// Returns this cluster's signing key. It is derived from the cluster ID and the account secret, a combination that
     /// no other party has.
-    fn signing(&self) -> Option<Arc<SigningKey>> {
+    fn signing_key(&self) -> Option<Arc<SigningKey>> {
         if let Some(signing) = self.signing.get() {
             return Some(signing.clone());
         }
         let cluster = self.leader.group().cluster_id()?;
         let seed = Sha256::new().chain_update(b"gateway of a marketplace").chain_update(cluster);
         let seed = seed.chain_update(&self.secret);
-        Some(self.signing.get_or_init(|| Arc::new(SigningKey::of(&seed.finalize().into()))).clone())
+        Some(self.signing.get_or_init(|| Arc::new(SigningKey::from_seed(&seed.finalize().into()))).clone())
     }
 }
 
 /// Returns the value of a marketplace header, or an empty string if it is missing or invalid.
-fn said<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
+fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Delivers usage reports for bought and sold responses. Each report is stored in its own file until the marketplace
 //! acknowledges it.
 
-use super::client::Service;
+use super::client::MarketplaceClient;
 use base::atomic_file::{AtomicFile, Durability};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ pub(super) struct Reports(Arc<Inner>);
 
 /// A row that is not on disk yet.
 #[derive(Debug)]
-struct Unwritten {
+struct PendingReport {
     file_name: String,
     contents: String,
     written: Sender<()>,
@@ -36,7 +36,7 @@ struct Inner {
     /// Whether there may be report files to send.
     is_waiting: AtomicBool,
     /// The rows that are waiting to be written, oldest first.
-    queue: Mutex<VecDeque<Unwritten>>,
+    queue: Mutex<VecDeque<PendingReport>>,
     /// Held by the thread that writes the queue.
     writer: Mutex<()>,
     /// Whether a thread is about to write the queue. It limits a stalled disk to one waiting thread.
@@ -76,7 +76,7 @@ impl Reports {
     /// first.
     ///
     /// The receiver completes when the row is on disk.
-    pub(super) fn put(&self, side: &str, row: &Value) -> Receiver<()> {
+    pub(super) fn enqueue(&self, side: &str, row: &Value) -> Receiver<()> {
         let request = &row["request_id"];
         let name = Sha256::new().chain_update(side).chain_update(row["pass_id"].to_string());
         let file_name = hex::encode(name.chain_update(request.to_string()).finalize());
@@ -86,7 +86,7 @@ impl Reports {
             tracing::error!(side, %request, "too many marketplace reports are waiting to be written to disk; this response will not be paid for");
             return receiver;
         }
-        queue.push_back(Unwritten { file_name, contents: row.to_string(), written });
+        queue.push_back(PendingReport { file_name, contents: row.to_string(), written });
         drop(queue);
         if let Ok(runtime) = tokio::runtime::Handle::try_current()
             && !self.0.is_write_due.swap(true, Ordering::SeqCst)
@@ -108,7 +108,7 @@ impl Reports {
     }
 
     /// Sends a batch of pending reports. Returns the number of rows that the marketplace acknowledged.
-    pub(super) async fn send_waiting(&self, service: &Service) -> Result<usize, String> {
+    pub(super) async fn send_pending(&self, service: &MarketplaceClient) -> Result<usize, String> {
         if !self.0.is_waiting.swap(false, Ordering::AcqRel) {
             return Ok(0);
         }
@@ -127,9 +127,9 @@ impl Reports {
         sent
     }
 
-    async fn send(&self, service: &Service, rows: Vec<(PathBuf, Value)>) -> Result<usize, String> {
+    async fn send(&self, service: &MarketplaceClient, rows: Vec<(PathBuf, Value)>) -> Result<usize, String> {
         let (files, rows): (Vec<PathBuf>, Vec<Value>) = rows.into_iter().unzip();
-        let answer = service.send_rows(&json!({ "rows": rows })).await;
+        let answer = service.send_reports(&json!({ "rows": rows })).await;
         let answer = answer.map_err(|cause| cause.to_string())?;
         let said = answer["rows"].as_array().cloned().unwrap_or_default();
         if said.len() != files.len() {
@@ -179,7 +179,7 @@ mod tests {
         let folder = dir.path().join("reports");
         std::fs::write(&folder, "a file in place of the folder").unwrap();
         let reports = Reports::open(folder.clone());
-        let mut written = reports.put("buyer", &json!({ "pass_id": "p", "request_id": "a" }));
+        let mut written = reports.enqueue("buyer", &json!({ "pass_id": "p", "request_id": "a" }));
         assert!(reports.flush().await.is_err());
         assert_eq!(written.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         std::fs::remove_file(&folder).unwrap();
@@ -195,7 +195,7 @@ mod tests {
         let row =
             |request: &str, tokens: u64| json!({ "pass_id": "p", "request_id": request, "prompt_tokens": tokens });
         for (request, tokens) in [("a", 1), ("b", 2), ("a", 3)] {
-            reports.put("buyer", &row(request, tokens)).await.unwrap();
+            reports.enqueue("buyer", &row(request, tokens)).await.unwrap();
         }
         std::fs::write(dir.path().join("reports/broken"), "{").unwrap();
         let mut rows: Vec<Value> = read(&dir.path().join("reports")).unwrap().into_iter().map(|(_, row)| row).collect();

@@ -34,7 +34,7 @@ pub struct RunningSale {
 }
 
 impl Sales {
-    pub(super) fn begin(&self, pool: &Arc<str>) -> RunningSale {
+    pub(super) fn start(&self, pool: &Arc<str>) -> RunningSale {
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
         let ended = CancellationToken::new();
         let sale = Sale { pool: pool.clone(), ended: ended.clone() };
@@ -43,7 +43,7 @@ impl Sales {
     }
 
     /// Preempts the newest sale in `pool`. Returns `false` if there is none.
-    pub(super) fn end_youngest(&self, pool: &str) -> bool {
+    pub(super) fn preempt_newest(&self, pool: &str) -> bool {
         let running = self.0.running.lock();
         let youngest = running.values().rfind(|sale| *sale.pool == *pool && !sale.ended.is_cancelled());
         youngest.inspect(|sale| sale.ended.cancel()).is_some()
@@ -64,12 +64,12 @@ mod tests {
     fn the_newest_sale_of_a_pool_is_preempted_first_and_each_only_once() {
         let sales = Sales::default();
         let [a, b] = ["a", "b"].map(Arc::from);
-        let old = sales.begin(&a);
-        let young = sales.begin(&a);
-        let other = sales.begin(&b);
-        assert!(sales.end_youngest("a") && young.ended.is_cancelled() && !old.ended.is_cancelled());
-        assert!(sales.end_youngest("a") && old.ended.is_cancelled());
-        assert!(!sales.end_youngest("a") && !other.ended.is_cancelled());
+        let old = sales.start(&a);
+        let young = sales.start(&a);
+        let other = sales.start(&b);
+        assert!(sales.preempt_newest("a") && young.ended.is_cancelled() && !old.ended.is_cancelled());
+        assert!(sales.preempt_newest("a") && old.ended.is_cancelled());
+        assert!(!sales.preempt_newest("a") && !other.ended.is_cancelled());
         drop((old, young, other));
         assert!(sales.0.running.lock().is_empty());
     }

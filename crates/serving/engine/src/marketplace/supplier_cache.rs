@@ -1,7 +1,7 @@
 //! Discovers the suppliers of a model through the marketplace and caches them for five minutes. Entries are refreshed
 //! before they expire, so that requests do not wait.
 
-use super::client::{NoAnswer, Service};
+use super::client::{MarketplaceClient, MarketplaceError};
 use crate::routing::{HeldPass, Supplier, Target};
 use base::clock;
 use gateway_config::MarketplaceMode;
@@ -16,33 +16,33 @@ use std::sync::Arc;
 use store::private_file;
 
 /// The time for which a discovery result is fresh.
-const FRESH_US: u64 = 300_000_000;
+const CACHE_TTL_US: u64 = 300_000_000;
 /// The age at which a cached result is refreshed in the background while it continues to serve requests.
-const AHEAD_US: u64 = 240_000_000;
+const REFRESH_AFTER_US: u64 = 240_000_000;
 /// The maximum age of a cached result that is used while the marketplace is unavailable.
-const KEPT_US: u64 = 24 * 3_600_000_000;
+const STALE_US_MAX: u64 = 24 * 3_600_000_000;
 /// The minimum delay before a failed discovery is retried.
-const AGAIN_US: u64 = 5_000_000;
+const RETRY_DELAY_US: u64 = 5_000_000;
 
 /// Returns the time for which a result is fresh. An empty result expires sooner, because a seller may have appeared.
-fn fresh_for(suppliers: &[Arc<Target>], fresh_us: u64) -> u64 {
-    if suppliers.is_empty() { AGAIN_US } else { fresh_us }
+fn result_ttl_us(suppliers: &[Arc<Target>], fresh_us: u64) -> u64 {
+    if suppliers.is_empty() { RETRY_DELAY_US } else { fresh_us }
 }
 
 /// The minimum interval between pass renewals.
-const RENEWED_US: u64 = 500_000;
+const RENEWAL_INTERVAL_US: u64 = 500_000;
 
 /// The marketplace's discovery response for one model.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Said {
+struct DiscoveryResponse {
     /// The wall-clock time of the discovery, in microseconds.
     at_us: u64,
-    providers: Vec<Provider>,
+    providers: Vec<DiscoveredSupplier>,
 }
 
 /// A supplier in a discovery response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Provider {
+struct DiscoveredSupplier {
     provider_id: String,
     endpoint: String,
     model: String,
@@ -54,49 +54,49 @@ struct Provider {
     #[serde(default)]
     lasting_pass: Option<String>,
     /// The commission that the marketplace adds to the price. Older marketplace versions omit the field and charge 5%.
-    #[serde(default = "usual_percent")]
+    #[serde(default = "default_percent")]
     commission_percent: u64,
     #[serde(default)]
     region: String,
 }
 
-fn usual_percent() -> u64 {
+fn default_percent() -> u64 {
     COMMISSION_PERCENT
 }
 
 /// The cached suppliers of a model, best first, and the time of their discovery.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct CachedSuppliers {
     at_us: u64,
     suppliers: Vec<Arc<Target>>,
     /// The time and cause of the last discovery failure, if the last attempt failed.
-    failed: Option<(u64, NoAnswer)>,
+    failed: Option<(u64, MarketplaceError)>,
 }
 
 /// The cache of discovered suppliers. Clones share the same cache.
 #[derive(Clone, Debug)]
-pub(super) struct Supply(Arc<Inner>);
+pub(super) struct SupplierCache(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    service: Service,
+    service: MarketplaceClient,
     config: gateway_config::Marketplace,
     mode: MarketplaceMode,
     is_offline: bool,
     /// The error from the last marketplace health check, if it failed.
-    away: Mutex<Option<NoAnswer>>,
+    away: Mutex<Option<MarketplaceError>>,
     /// The file that persists discovery results across restarts, if the mode requires that.
     file: Option<PathBuf>,
-    said: Mutex<BTreeMap<String, Said>>,
-    known: Mutex<HashMap<Arc<str>, Known>>,
+    said: Mutex<BTreeMap<String, DiscoveryResponse>>,
+    known: Mutex<HashMap<Arc<str>, CachedSuppliers>>,
     /// The lock held during discovery, so that concurrent callers wait for the same result.
     asking: tokio::sync::Mutex<()>,
 }
 
-impl Supply {
-    pub(super) fn open(service: Service, config: &gateway_config::Marketplace, file: PathBuf) -> Self {
+impl SupplierCache {
+    pub(super) fn open(service: MarketplaceClient, config: &gateway_config::Marketplace, file: PathBuf) -> Self {
         let is_kept = config.offline_mode || config.degradation_mode == MarketplaceMode::Cached;
-        let said: BTreeMap<String, Said> = match private_file::read(&file) {
+        let said: BTreeMap<String, DiscoveryResponse> = match private_file::read(&file) {
             Ok(said) => said.filter(|_| is_kept).unwrap_or_default(),
             Err(error) => {
                 tracing::warn!(path = %file.display(), %error, "failed to read the saved list of suppliers");
@@ -105,7 +105,7 @@ impl Supply {
         };
         let known = said.iter().map(|(model, said)| {
             let suppliers = suppliers(&said.providers, &[]);
-            (Arc::from(model.as_str()), Known { at_us: said.at_us, suppliers, failed: None })
+            (Arc::from(model.as_str()), CachedSuppliers { at_us: said.at_us, suppliers, failed: None })
         });
         Self(Arc::new(Inner {
             service,
@@ -125,29 +125,29 @@ impl Supply {
     /// # Errors
     ///
     /// Returns an error if the marketplace gives no result and no cached result can be used.
-    pub(super) async fn of(&self, model: &Arc<str>) -> Result<(Vec<Arc<Target>>, bool), NoAnswer> {
+    pub(super) async fn get(&self, model: &Arc<str>) -> Result<(Vec<Arc<Target>>, bool), MarketplaceError> {
         let now = clock::wall_us();
-        let known = self.known(model);
+        let known = self.cached_entry(model);
         let age = now.saturating_sub(known.at_us);
         if self.0.is_offline {
-            return Ok((if age < KEPT_US { known.suppliers } else { Vec::new() }, true));
+            return Ok((if age < STALE_US_MAX { known.suppliers } else { Vec::new() }, true));
         }
         if self.0.mode == MarketplaceMode::FailClosed
             && let Some(cause) = self.0.away.lock().clone()
         {
             return Err(cause);
         }
-        if known.at_us > 0 && age < fresh_for(&known.suppliers, FRESH_US) {
-            if age > AHEAD_US {
+        if known.at_us > 0 && age < result_ttl_us(&known.suppliers, CACHE_TTL_US) {
+            if age > REFRESH_AFTER_US {
                 let supply = self.clone();
                 let model = model.clone();
-                tokio::spawn(async move { supply.ask(&model, AHEAD_US).await });
+                tokio::spawn(async move { supply.discover(&model, REFRESH_AFTER_US).await });
             }
             return Ok((known.suppliers, known.failed.is_some()));
         }
-        match self.ask(model, FRESH_US).await {
+        match self.discover(model, CACHE_TTL_US).await {
             Ok(suppliers) => Ok((suppliers, false)),
-            Err(NoAnswer::Away(_)) if self.0.mode == MarketplaceMode::Cached && age < KEPT_US => {
+            Err(MarketplaceError::Away(_)) if self.0.mode == MarketplaceMode::Cached && age < STALE_US_MAX => {
                 Ok((known.suppliers, true))
             }
             Err(cause) => Err(cause),
@@ -156,18 +156,18 @@ impl Supply {
 
     /// Checks the marketplace's health in fail-closed mode, where no request is served while the marketplace is
     /// unavailable.
-    pub(super) async fn look(&self) {
+    pub(super) async fn check_health(&self) {
         if self.0.mode == MarketplaceMode::FailClosed && !self.0.is_offline {
-            let answer = self.0.service.ask(Method::GET, "/health", None).await;
+            let answer = self.0.service.request(Method::GET, "/health", None).await;
             *self.0.away.lock() = answer.err();
         }
     }
 
     /// Fetches new passes for a model whose current passes are exhausted or nearly exhausted.
-    pub(super) async fn renew(&self, model: &Arc<str>) {
+    pub(super) async fn renew_passes(&self, model: &Arc<str>) {
         if !self.0.is_offline {
             // `ask` logs any failure. The current passes stay in use for as long as they are valid.
-            let _ = self.ask(model, RENEWED_US).await;
+            let _ = self.discover(model, RENEWAL_INTERVAL_US).await;
         }
     }
 
@@ -181,25 +181,27 @@ impl Supply {
             let success_rate = calls.success_rate()?;
             Some(json!({
                 "provider_id": &*supplier.id, "endpoint": &*supplier.endpoint, "model": &*supplier.model,
-                "latency_ms": calls.within_ms(50), "latency_p99_ms": calls.within_ms(99), "success_rate": success_rate,
+                "latency_ms": calls.percentile_ms(50), "latency_p99_ms": calls.percentile_ms(99), "success_rate": success_rate,
             }))
         });
         health.collect()
     }
 
-    fn known(&self, model: &str) -> Known {
+    fn cached_entry(&self, model: &str) -> CachedSuppliers {
         self.0.known.lock().get(model).cloned().unwrap_or_default()
     }
 
     /// Queries the marketplace for a model's suppliers, unless another task has refreshed them in the meantime.
-    async fn ask(&self, model: &Arc<str>, fresh_us: u64) -> Result<Vec<Arc<Target>>, NoAnswer> {
+    async fn discover(&self, model: &Arc<str>, fresh_us: u64) -> Result<Vec<Arc<Target>>, MarketplaceError> {
         let _one = self.0.asking.lock().await;
-        let known = self.known(model);
+        let known = self.cached_entry(model);
         let now = clock::wall_us();
-        if known.at_us > 0 && now.saturating_sub(known.at_us) < fresh_for(&known.suppliers, fresh_us) {
+        if known.at_us > 0 && now.saturating_sub(known.at_us) < result_ttl_us(&known.suppliers, fresh_us) {
             return Ok(known.suppliers);
         }
-        if let Some((at_us, cause)) = known.failed.clone().filter(|(at_us, _)| now.saturating_sub(*at_us) < AGAIN_US) {
+        if let Some((at_us, cause)) =
+            known.failed.clone().filter(|(at_us, _)| now.saturating_sub(*at_us) < RETRY_DELAY_US)
+        {
             tracing::debug!(
                 at_us,
                 model = &**model,
@@ -209,17 +211,17 @@ impl Supply {
         }
         // The terms that the operator accepted allow sending only these fields.
         let wanted = json!({ "model": &**model, "region": self.0.config.region, "max_price": self.0.config.max_price_usd_per_million });
-        let answer = self.0.service.ask(Method::POST, "/v1/marketplace/discover", Some(&wanted)).await;
+        let answer = self.0.service.request(Method::POST, "/v1/marketplace/discover", Some(&wanted)).await;
         let read = answer.and_then(|mut said| {
-            let providers = serde_json::from_value::<Vec<Provider>>(said["providers"].take());
-            providers.map_err(|error| NoAnswer::Away(format!("the response cannot be parsed: {error}")))
+            let providers = serde_json::from_value::<Vec<DiscoveredSupplier>>(said["providers"].take());
+            providers.map_err(|error| MarketplaceError::Away(format!("the response cannot be parsed: {error}")))
         });
         match read {
             Ok(mut providers) => {
-                providers.retain(|provider| self.0.config.takes_region(&provider.region));
+                providers.retain(|provider| self.0.config.allows_region(&provider.region));
                 let suppliers = suppliers(&providers, &known.suppliers);
-                self.keep(model, Said { at_us: now, providers }).await;
-                let found = Known { at_us: now, suppliers: suppliers.clone(), failed: None };
+                self.store(model, DiscoveryResponse { at_us: now, providers }).await;
+                let found = CachedSuppliers { at_us: now, suppliers: suppliers.clone(), failed: None };
                 self.0.known.lock().insert(model.clone(), found);
                 Ok(suppliers)
             }
@@ -231,7 +233,7 @@ impl Supply {
         }
     }
 
-    async fn keep(&self, model: &str, said: Said) {
+    async fn store(&self, model: &str, said: DiscoveryResponse) {
         let Some(file) = self.0.file.clone() else { return };
         let inner = self.0.clone();
         let model = model.to_owned();
@@ -249,18 +251,18 @@ impl Supply {
 
 /// Converts discovered suppliers to targets. A target that is already in `before` keeps its state and receives the new
 /// pass.
-fn suppliers(providers: &[Provider], before: &[Arc<Target>]) -> Vec<Arc<Target>> {
+fn suppliers(providers: &[DiscoveredSupplier], before: &[Arc<Target>]) -> Vec<Arc<Target>> {
     providers.iter().filter_map(|provider| target(provider, before)).collect()
 }
 
-fn target(provider: &Provider, before: &[Arc<Target>]) -> Option<Arc<Target>> {
+fn target(provider: &DiscoveredSupplier, before: &[Arc<Target>]) -> Option<Arc<Target>> {
     let per_1k = |usd: f64| (usd.clamp(0.0, 1e6) * 1e6).round() as u64;
     let price = Price {
         input_nano_usd_per_1k: per_1k(provider.input_usd_per_million),
         output_nano_usd_per_1k: per_1k(provider.output_usd_per_million),
         commission_percent: provider.commission_percent,
     };
-    let (id, until_s) = market_protocol::pass::content(&provider.pass)?;
+    let (id, until_s) = market_protocol::pass::decode_unverified(&provider.pass)?;
     let pass = HeldPass {
         id,
         until_s,
@@ -281,7 +283,7 @@ fn target(provider: &Provider, before: &[Arc<Target>]) -> Option<Arc<Target>> {
     let name = format!("marketplace/{}", place.trim_end_matches('/'));
     let supplier =
         Supplier::new([&provider.provider_id, &provider.endpoint], provider.model.as_str().into(), price, pass);
-    match Target::of_supplier(&name, supplier, region) {
+    match Target::for_supplier(&name, supplier, region) {
         Ok(target) => Some(Arc::new(target)),
         Err(error) => {
             tracing::warn!(endpoint = provider.endpoint, error, "skipping a supplier whose endpoint cannot be used");
@@ -291,7 +293,7 @@ fn target(provider: &Provider, before: &[Arc<Target>]) -> Option<Arc<Target>> {
 }
 
 /// Formats suppliers for display.
-pub(super) fn shown(suppliers: &[Arc<Target>]) -> Vec<Value> {
+pub(super) fn to_json(suppliers: &[Arc<Target>]) -> Vec<Value> {
     let suppliers = suppliers.iter().filter_map(|target| Some((target, target.supplier.as_ref()?)));
     let usd = |nano_usd: u64| nano_usd as f64 / 1e6;
     let shown = suppliers.map(|(target, supplier)| {

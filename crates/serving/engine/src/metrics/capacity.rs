@@ -5,22 +5,22 @@ use crate::limit_status::PoolGauge;
 
 pub(super) fn write(out: &mut Vec<u8>, pools: &[PoolGauge]) {
     let mut family = Family::gauge(out, "tokligence_capacity_limit", "Value of each model limit.");
-    each(pools, |labels, limit, _| family.put(labels, limit));
+    for_each_limit(pools, |labels, limit, _| family.write_series(labels, limit));
     let mut family = Family::gauge(
         out,
         "tokligence_capacity_usage",
         "Cluster-wide usage of each model limit. Every node reports the same value.",
     );
-    each(pools, |labels, _, used| family.put(labels, used));
+    for_each_limit(pools, |labels, _, used| family.write_series(labels, used));
     let help = "Cluster-wide utilization of each model limit, from 0 to 1. Every node reports the same value.";
     let mut family = Family::gauge(out, "tokligence_capacity_utilization", help);
-    each(pools, |labels, limit, used| {
-        family.put(labels, if limit == 0 { 1.0 } else { (used as f64 / limit as f64).clamp(0.0, 1.0) });
+    for_each_limit(pools, |labels, limit, used| {
+        family.write_series(labels, if limit == 0 { 1.0 } else { (used as f64 / limit as f64).clamp(0.0, 1.0) });
     });
 }
 
 /// Calls `put` with the labels, the value and the usage of each limit that is set.
-fn each(pools: &[PoolGauge], mut put: impl FnMut(&[(&str, &str)], u64, u64)) {
+fn for_each_limit(pools: &[PoolGauge], mut put: impl FnMut(&[(&str, &str)], u64, u64)) {
     for pool in pools {
         let limits = &pool.limits;
         let [tokens, requests, input_tokens, output_tokens] =

@@ -8,17 +8,17 @@ pub fn write(out: &mut Vec<u8>, kinds: &[String], journal: &Journal) {
     let mut family =
         Family::gauge(out, "tokligence_finding", "Active issues that `gateway doctor` reports, with the value 1.");
     for kind in kinds {
-        family.put(&[("kind", kind)], 1);
+        family.write_series(&[("kind", kind)], 1);
     }
     let mut family =
         Family::gauge(out, "tokligence_disk_free_bytes", "Free space on the disk that contains the data directory.");
-    family.put(&[("of", "data_dir")], journal.disk().map_or(0, |(free, _)| free));
+    family.write_series(&[("of", "data_dir")], journal.disk().map_or(0, |(free, _)| free));
     let mut family = Family::gauge(
         out,
         "tokligence_usage_waiting_bytes",
         "Size of the usage records that have not been written to the database yet.",
     );
-    family.put(&[("of", "journal")], journal.waiting_bytes());
+    family.write_series(&[("of", "journal")], journal.unshipped_bytes());
     let open = jobs::blocking::in_place(|| {
         // Since Linux 6.2, the directory's size is the number of open files. Listing 10,000 of them takes tens of
         // milliseconds.
@@ -28,5 +28,5 @@ pub fn write(out: &mut Vec<u8>, kinds: &[String], journal: &Journal) {
         }
     });
     let mut family = Family::gauge(out, "tokligence_open_files", "Files and connections that the process has open.");
-    family.put(&[("of", "process")], open);
+    family.write_series(&[("of", "process")], open);
 }

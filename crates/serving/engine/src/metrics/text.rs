@@ -25,10 +25,10 @@ impl<'a> Family<'a> {
     }
 
     /// Writes one series.
-    pub(crate) fn put(&mut self, labels: &[(&str, &str)], value: impl Display) {
+    pub(crate) fn write_series(&mut self, labels: &[(&str, &str)], value: impl Display) {
         let Self { name, help, kind, .. } = *self;
         if !std::mem::replace(&mut self.began, true) {
-            self.say(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
+            self.append(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
         }
         self.out.extend_from_slice(name.as_bytes());
         let mut before = b'{';
@@ -39,10 +39,10 @@ impl<'a> Family<'a> {
             escape(self.out, text);
             self.out.push(b'"');
         }
-        self.say(format_args!("}} {value}\n"));
+        self.append(format_args!("}} {value}\n"));
     }
 
-    fn say(&mut self, text: std::fmt::Arguments<'_>) {
+    fn append(&mut self, text: std::fmt::Arguments<'_>) {
         self.out.write_fmt(text).expect("memory takes it");
     }
 }
@@ -77,7 +77,7 @@ mod tests {
         let mut family = Family::gauge(&mut ours, "name", "what it is");
         for (dimension, model, value) in series {
             gauges.with_label_values(&[dimension, model]).set(value);
-            family.put(&[("dimension", dimension), ("model", model)], value);
+            family.write_series(&[("dimension", dimension), ("model", model)], value);
         }
         let mut theirs = Vec::new();
         TextEncoder::new().encode(&registry.gather(), &mut theirs).unwrap();

@@ -8,9 +8,9 @@ const RATIO_BUCKETS: [f64; 11] = [0.5, 0.8, 0.9, 0.95, 1.0, 1.05, 1.1, 1.25, 1.5
 
 /// The token count ratio histograms, one per tokenizer.
 #[derive(Debug)]
-pub struct Counting(Vec<(Tokenizer, Histogram)>);
+pub struct TokenAccuracy(Vec<(Tokenizer, Histogram)>);
 
-impl Counting {
+impl TokenAccuracy {
     /// Creates and registers the histograms.
     pub(super) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let help = "Ratio of the gateway's input token count to the count that the provider reports.";
@@ -19,11 +19,11 @@ impl Counting {
             &["tokenizer"],
         )?;
         registry.register(Box::new(ratio.clone()))?;
-        Ok(Self(Tokenizer::COUNTING.map(|it| (it, ratio.with_label_values(&[it.as_str()]))).to_vec()))
+        Ok(Self(Tokenizer::CONCRETE.map(|it| (it, ratio.with_label_values(&[it.as_str()]))).to_vec()))
     }
 
     /// Records the ratio of the gateway's token count for a prompt to the provider's count.
-    pub fn compared(&self, tokenizer: Tokenizer, counted: u64, reported: u64) {
+    pub fn record(&self, tokenizer: Tokenizer, counted: u64, reported: u64) {
         let ratio = self.0.iter().find(|(own, _)| *own == tokenizer);
         if let Some((_, ratio)) = ratio.filter(|_| reported > 0) {
             ratio.observe(counted as f64 / reported as f64);
@@ -37,9 +37,9 @@ mod tests {
 
     #[test]
     fn a_prompt_without_reported_usage_is_not_compared() {
-        let counting = Counting::new(&Registry::new()).unwrap();
-        counting.compared(Tokenizer::Bytes, 10, 0);
-        counting.compared(Tokenizer::Bytes, 10, 8);
+        let counting = TokenAccuracy::new(&Registry::new()).unwrap();
+        counting.record(Tokenizer::Bytes, 10, 0);
+        counting.record(Tokenizer::Bytes, 10, 8);
         let (_, bytes) = counting.0.iter().find(|(own, _)| *own == Tokenizer::Bytes).unwrap();
         assert_eq!((bytes.get_sample_count(), bytes.get_sample_sum()), (1, 1.25));
     }

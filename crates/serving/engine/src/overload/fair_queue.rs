@@ -18,7 +18,7 @@ impl Class {
 }
 
 /// A queued item.
-pub(super) struct Queued<T> {
+pub(super) struct QueuedItem<T> {
     pub(super) class: Class,
     pub(super) cost: u64,
     pub(super) since_us: u64,
@@ -27,14 +27,14 @@ pub(super) struct Queued<T> {
 
 /// The position of a class: its priority, the virtual time at which its next item is paid for, and a sequence number
 /// that breaks ties.
-type Turn = (Priority, u64, u64);
+type SchedulePosition = (Priority, u64, u64);
 
 /// A fair queue that is ordered by virtual finish time.
 pub(super) struct FairQueue<T> {
     /// The queued items by class. No list is empty.
-    items: HashMap<Class, VecDeque<Queued<T>>>,
+    items: HashMap<Class, VecDeque<QueuedItem<T>>>,
     /// The service order. Each class in `items` has exactly one turn.
-    turns: BTreeMap<Turn, Class>,
+    turns: BTreeMap<SchedulePosition, Class>,
     sequence: u64,
     len: usize,
 }
@@ -52,9 +52,9 @@ impl<T> FairQueue<T> {
         self.len == 0
     }
 
-    pub(super) fn push(&mut self, queued: Queued<T>) {
+    pub(super) fn push(&mut self, queued: QueuedItem<T>) {
         self.len += 1;
-        let Queued { class, cost, .. } = queued;
+        let QueuedItem { class, cost, .. } = queued;
         match self.items.entry(class) {
             Entry::Occupied(mut items) => items.get_mut().push_back(queued),
             Entry::Vacant(items) => {
@@ -66,15 +66,15 @@ impl<T> FairQueue<T> {
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<Queued<T>> {
+    pub(super) fn pop(&mut self) -> Option<QueuedItem<T>> {
         self.pop_in_order(|_| false)
     }
 
     /// Takes an item of the class whose turn it is: the newest if `newest_first` returns true for the class, and
     /// otherwise the oldest.
-    pub(super) fn pop_in_order(&mut self, newest_first: impl FnOnce(Class) -> bool) -> Option<Queued<T>> {
+    pub(super) fn pop_in_order(&mut self, newest_first: impl FnOnce(Class) -> bool) -> Option<QueuedItem<T>> {
         let (turn, class) = self.turns.first_key_value()?;
-        self.pop_turn(*turn, newest_first(*class))
+        self.pop_at(*turn, newest_first(*class))
     }
 
     pub(super) fn contains(&self, class: Class) -> bool {
@@ -82,14 +82,14 @@ impl<T> FairQueue<T> {
     }
 
     /// Takes the next item of the highest waiting priority whose class has at most `backlog_max` items.
-    pub(super) fn pop_small_backlog(&mut self, backlog_max: usize) -> Option<Queued<T>> {
+    pub(super) fn pop_small_backlog(&mut self, backlog_max: usize) -> Option<QueuedItem<T>> {
         let (highest, ..) = *self.turns.first_key_value()?.0;
         let mut turns = self.turns.iter().take_while(|((priority, ..), _)| *priority == highest);
         let (turn, _) = turns.find(|(_, class)| self.items[*class].len() <= backlog_max)?;
-        self.pop_turn(*turn, false)
+        self.pop_at(*turn, false)
     }
 
-    fn pop_turn(&mut self, turn: Turn, newest: bool) -> Option<Queued<T>> {
+    fn pop_at(&mut self, turn: SchedulePosition, newest: bool) -> Option<QueuedItem<T>> {
         let class = self.turns.remove(&turn)?;
         let items = self.items.get_mut(&class)?;
         let queued = if newest { items.pop_back() } else { items.pop_front() }?;
@@ -103,7 +103,7 @@ impl<T> FairQueue<T> {
     }
 
     /// Removes the items that were queued before `cutoff_us`.
-    pub(super) fn take_older(&mut self, cutoff_us: u64) -> Vec<Queued<T>> {
+    pub(super) fn take_older(&mut self, cutoff_us: u64) -> Vec<QueuedItem<T>> {
         let mut taken = Vec::new();
         self.items.retain(|_, items| {
             while let Some(old) = items.pop_front_if(|queued| queued.since_us < cutoff_us) {
@@ -128,7 +128,7 @@ mod tests {
 
     fn push(queue: &mut FairQueue<u8>, priority: u8, key: u8, cost: u64) {
         let class = Class { priority: Priority(priority), key: Some([key; 16]) };
-        queue.push(Queued { class, cost, since_us: key.into(), item: key });
+        queue.push(QueuedItem { class, cost, since_us: key.into(), item: key });
     }
 
     fn served(queue: &mut FairQueue<u8>, count: usize) -> Vec<u8> {

@@ -6,7 +6,7 @@
 //! paced, because a client that retries at once would otherwise use the CPU for rejections. A key that is being shed
 //! has its newest requests served first.
 
-use super::fair_queue::{Class, FairQueue, Queued};
+use super::fair_queue::{Class, FairQueue, QueuedItem};
 use ledger::model::Priority;
 use tokio::sync::oneshot::Sender;
 
@@ -94,24 +94,24 @@ impl Throttle {
         may_start
     }
 
-    pub(super) fn note_exempt(&mut self) {
+    pub(super) fn record_exempt(&mut self) {
         self.exempt += u64::from(self.has_rounds);
     }
 
     pub(super) fn enqueue(&mut self, class: Class, cost: u64, verdict: Sender<Verdict>) {
-        self.waiting.push(Queued { class, cost, since_us: self.clock_us, item: verdict });
+        self.waiting.push(QueuedItem { class, cost, since_us: self.clock_us, item: verdict });
     }
 
     /// Returns the number of requests that occupy a connection while they wait to start or for their 503.
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn pending_count(&self) -> usize {
         self.waiting.len() + self.shed.len()
     }
 
-    pub(super) fn set_held_elsewhere(&mut self, requests: usize) {
+    pub(super) fn set_other_pending(&mut self, requests: usize) {
         self.held_elsewhere = requests;
     }
 
-    pub(super) fn is_standing(&self) -> bool {
+    pub(super) fn has_standing_queue(&self) -> bool {
         self.clock_us - self.last_empty_us >= BURST_US
     }
 
@@ -124,13 +124,13 @@ impl Throttle {
     }
 
     /// Adds time that counts toward the waits of requests, but is not part of a round.
-    pub(super) fn pass_time(&mut self, elapsed_us: u64) {
+    pub(super) fn advance_time(&mut self, elapsed_us: u64) {
         self.clock_us += elapsed_us.min(ROUND_COUNTED_US);
     }
 
     /// Ends a round of this length, and starts or sheds requests. Returns whether the caller must report another round.
     pub(super) fn end_round(&mut self, delay_us: u64) -> bool {
-        self.pass_time(delay_us);
+        self.advance_time(delay_us);
         self.allowance = next_allowance(self.allowance, delay_us);
         self.credit = self.allowance + std::mem::take(&mut self.exempt);
         self.expire();
@@ -143,8 +143,8 @@ impl Throttle {
         self.has_rounds
     }
 
-    fn is_crowded(&self) -> bool {
-        self.held() + self.held_elsewhere > self.capacity
+    fn is_over_capacity(&self) -> bool {
+        self.pending_count() + self.held_elsewhere > self.capacity
     }
 
     fn expire(&mut self) {
@@ -152,7 +152,7 @@ impl Throttle {
             return;
         }
         self.next_expiry_us = self.clock_us + EXPIRY_INTERVAL_US;
-        let wait_max_us = match self.is_standing() {
+        let wait_max_us = match self.has_standing_queue() {
             true if self.waiting.len() + self.held_elsewhere > self.capacity => CROWDED_WAIT_US,
             true => STANDING_WAIT_US,
             false => BURST_US,
@@ -191,7 +191,7 @@ impl Throttle {
         // Unused pacing time accumulates for at most one long round.
         self.next_rejection_us = self.next_rejection_us.max(self.clock_us.saturating_sub(PAUSE_DELAY_US));
         let mut spare = self.credit;
-        while (self.next_rejection_us <= self.clock_us || spare > 0 || self.is_crowded())
+        while (self.next_rejection_us <= self.clock_us || spare > 0 || self.is_over_capacity())
             && let Some(queued) = self.shed.pop()
         {
             if queued.item.send(Verdict::Shed).is_err() {

@@ -1,6 +1,6 @@
 //! Discovers the addresses of a model's replicas from a static list, DNS, Kubernetes or a command.
 
-use gateway_config::{FindReplicas, Replicas, replica_address};
+use gateway_config::{ReplicaDiscovery, Replicas, replica_address};
 use ledger::state::REPLICAS_MAX;
 use reqwest::Url;
 use rustls::pki_types::CertificateDer;
@@ -14,42 +14,43 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
-const FOUND_WITHIN: Duration = Duration::from_secs(10);
-const PRINTED_BYTES_MAX: u64 = 1 << 20;
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const STDOUT_BYTES_MAX: u64 = 1 << 20;
 
 /// The messages with which the C libraries of Linux and macOS report that a name has no address.
 ///
 /// A headless Service without pods has no address. Only the message text distinguishes this case from an unresponsive
 /// resolver.
-const NO_ADDRESS: [&str; 4] = ["not known", "No address", "does not resolve", "no usable address"];
+const NO_ADDRESS_ERRORS: [&str; 4] = ["not known", "No address", "does not resolve", "no usable address"];
 
 /// The discovered `HOST:PORT` addresses, each with whether the discovery source reports it as ready.
-pub(super) type Found = BTreeMap<Arc<str>, bool>;
+pub(super) type DiscoveredAddresses = BTreeMap<Arc<str>, bool>;
 
-pub(super) struct Finder {
+pub(super) struct ReplicaFinder {
     config: Arc<Replicas>,
     base: Url,
     of_kubernetes: Option<reqwest::Client>,
 }
 
-impl Finder {
+impl ReplicaFinder {
     pub(super) fn new(config: Arc<Replicas>, base: Url) -> Self {
         Self { config, base, of_kubernetes: None }
     }
 
     /// Returns the current replica addresses, or the reason that discovery failed.
-    pub(super) async fn find(&mut self) -> Result<Found, String> {
+    pub(super) async fn find(&mut self) -> Result<DiscoveredAddresses, String> {
         let port = self.base.port_or_known_default().unwrap_or(80);
         let found = async {
             match self.config.find {
-                FindReplicas::Off => Ok(Found::new()),
-                FindReplicas::List => listed(&self.config.addresses.join("\n"), port),
-                FindReplicas::Dns => resolved(self.base.host_str().unwrap_or_default(), port).await,
-                FindReplicas::Command => listed(&printed(&self.config.command).await?, port),
-                FindReplicas::Kubernetes => Ok(endpoints(&self.slices().await?, port)),
+                ReplicaDiscovery::Off => Ok(DiscoveredAddresses::new()),
+                ReplicaDiscovery::List => parse_addresses(&self.config.addresses.join("\n"), port),
+                ReplicaDiscovery::Dns => resolve_dns(self.base.host_str().unwrap_or_default(), port).await,
+                ReplicaDiscovery::Command => parse_addresses(&run_command(&self.config.command).await?, port),
+                ReplicaDiscovery::Kubernetes => Ok(endpoints(&self.fetch_endpoint_slices().await?, port)),
             }
         };
-        let found = tokio::time::timeout(FOUND_WITHIN, found).await.map_err(|_| "discovery timed out after 10 s")??;
+        let found =
+            tokio::time::timeout(DISCOVERY_TIMEOUT, found).await.map_err(|_| "discovery timed out after 10 s")??;
         if found.len() > REPLICAS_MAX {
             return Err(format!("found {} replicas, but a model can have at most {REPLICAS_MAX}", found.len()));
         }
@@ -57,7 +58,7 @@ impl Finder {
     }
 
     /// Fetches the Service's `EndpointSlice` objects. The token is read on every call, because Kubernetes rotates it.
-    async fn slices(&mut self) -> Result<Value, String> {
+    async fn fetch_endpoint_slices(&mut self) -> Result<Value, String> {
         let (namespace, name) = self.config.service().ok_or("`service` must have the form NAMESPACE/NAME")?;
         let dir = Path::new(&self.config.kubernetes_dir);
         let client = match self.of_kubernetes.take() {
@@ -98,7 +99,7 @@ impl Finder {
 }
 
 /// Parses addresses that are separated by whitespace, commas or semicolons. `#` starts a comment.
-fn listed(text: &str, port: u16) -> Result<Found, String> {
+fn parse_addresses(text: &str, port: u16) -> Result<DiscoveredAddresses, String> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.split('#').next().unwrap_or_default());
     let words = lines.flat_map(|line| line.split([' ', '\t', ',', ';'])).filter(|word| !word.trim().is_empty());
     // The error omits the entry, because a command may have printed a secret by mistake.
@@ -109,10 +110,10 @@ fn listed(text: &str, port: u16) -> Result<Found, String> {
     words.enumerate().map(|word| Ok((read(word)?.into(), true))).collect()
 }
 
-async fn resolved(host: &str, port: u16) -> Result<Found, String> {
+async fn resolve_dns(host: &str, port: u16) -> Result<DiscoveredAddresses, String> {
     let all: Vec<SocketAddr> = match tokio::net::lookup_host(format!("{host}:{port}")).await {
         Ok(all) => all.collect(),
-        Err(cause) if NO_ADDRESS.iter().any(|words| cause.to_string().contains(words)) => Vec::new(),
+        Err(cause) if NO_ADDRESS_ERRORS.iter().any(|words| cause.to_string().contains(words)) => Vec::new(),
         Err(cause) => return Err(format!("DNS lookup of {host} failed: {cause}")),
     };
     // A machine with both an IPv4 and an IPv6 address must count as one replica.
@@ -126,7 +127,7 @@ async fn resolved(host: &str, port: u16) -> Result<Found, String> {
 
 /// Runs a command from the node's configuration file and returns its standard output. Its standard error goes to the
 /// same place as the log.
-async fn printed(command: &str) -> Result<String, String> {
+async fn run_command(command: &str) -> Result<String, String> {
     let failed = |cause: std::io::Error| format!("cannot run `command` or read its output: {cause}");
     let mut shell = tokio::process::Command::new("sh");
     let mut child = shell
@@ -138,7 +139,7 @@ async fn printed(command: &str) -> Result<String, String> {
         .map_err(failed)?;
     let mut text = String::new();
     if let Some(pipe) = child.stdout.take()
-        && pipe.take(PRINTED_BYTES_MAX).read_to_string(&mut text).await.map_err(failed)? as u64 == PRINTED_BYTES_MAX
+        && pipe.take(STDOUT_BYTES_MAX).read_to_string(&mut text).await.map_err(failed)? as u64 == STDOUT_BYTES_MAX
     {
         return Err("`command` printed more than 1 MB".to_owned());
     }
@@ -151,12 +152,12 @@ async fn printed(command: &str) -> Result<String, String> {
 ///
 /// Source: `EndpointConditions` in discovery.k8s.io/v1. An absent `ready` means true, and an absent `terminating` means
 /// false.
-fn endpoints(list: &Value, port: u16) -> Found {
+fn endpoints(list: &Value, port: u16) -> DiscoveredAddresses {
     let each = |all: &'_ Value| all.as_array().cloned().unwrap_or_default();
     let mut slices = each(&list["items"]);
     // A dual-stack pod appears in two slices. Prefer its IPv4 address.
     slices.sort_by_key(|slice| slice["addressType"] != "IPv4");
-    let mut found = Found::new();
+    let mut found = DiscoveredAddresses::new();
     let mut pods = BTreeSet::new();
     for slice in slices {
         let ports: Vec<u16> =
@@ -179,7 +180,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn pairs(found: &Found) -> Vec<(&str, bool)> {
+    fn pairs(found: &DiscoveredAddresses) -> Vec<(&str, bool)> {
         found.iter().map(|(address, is_ready)| (&**address, *is_ready)).collect()
     }
 
@@ -203,9 +204,9 @@ mod tests {
 
     #[test]
     fn a_replica_list_is_parsed_from_command_output() {
-        let found = listed("\u{feff}# the GPUs\r\na:1, b\r\n\r\nhttp://c:3/v1 a:1 # again\n", 2).unwrap();
+        let found = parse_addresses("\u{feff}# the GPUs\r\na:1, b\r\n\r\nhttp://c:3/v1 a:1 # again\n", 2).unwrap();
         assert_eq!(pairs(&found), [("a:1", true), ("b:2", true), ("c:3", true)]);
-        let problem = listed("a:1 token=hunter2", 2).unwrap_err();
+        let problem = parse_addresses("a:1 token=hunter2", 2).unwrap_err();
         assert_eq!(problem, "entry 2 of the replica list is not in the form HOST:PORT");
     }
 }

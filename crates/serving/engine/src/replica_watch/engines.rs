@@ -6,13 +6,13 @@ use crate::upstream::Client;
 use gateway_config::Replicas;
 use http::StatusCode;
 use http_body_util::{BodyExt, Limited};
-use ledger::entry::Reading;
+use ledger::entry::EngineMetrics;
 use reqwest::Url;
 use serde_json::Value;
 use std::time::Duration;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// The default number of llama.cpp slots. The default slots share one context. Source: `--parallel` and `--kv-unified`
 /// in llama.cpp's `tools/server/README.md`.
@@ -20,7 +20,7 @@ const LLAMA_SHARED_SLOTS: u32 = 4;
 
 /// The reason that a query to an engine failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum EngineError {
     #[error("the replica is not accepting connections")]
     Unreachable,
     #[error("the replica did not respond within 5 s")]
@@ -39,35 +39,39 @@ pub(super) struct Engine<'a> {
 impl Engine<'_> {
     /// Checks the engine's health. vLLM, `SGLang`, llama.cpp and TGI provide `/health`. Other engines are checked by
     /// listing their models.
-    pub(super) async fn health(&self) -> Result<(), Trouble> {
+    pub(super) async fn check_health(&self) -> Result<(), EngineError> {
         let (path, status) = match self.get("/health").await?.0 {
             StatusCode::NOT_FOUND => ("/v1/models", self.get("/v1/models").await?.0),
             status => ("/health", status),
         };
-        if status.is_success() { Ok(()) } else { Err(Trouble::Status(path, status.as_u16())) }
+        if status.is_success() { Ok(()) } else { Err(EngineError::Status(path, status.as_u16())) }
     }
 
     /// Returns the engine's slot count and KV cache size, as far as endpoints other than `/metrics` report them.
-    pub(super) async fn size(&self) -> Result<Reading, Trouble> {
+    pub(super) async fn fetch_capacity(&self) -> Result<EngineMetrics, EngineError> {
         for path in ["/props", "/get_server_info", "/info", "/api/version"] {
             let (status, text) = self.get(path).await?;
             let said = serde_json::from_str(&text).ok().filter(|_| status.is_success());
-            if let Some(size) = said.and_then(|said| size_in(path, &said)) {
+            if let Some(size) = said.and_then(|said| parse_capacity(path, &said)) {
                 return Ok(size);
             }
         }
-        Ok(Reading::default())
+        Ok(EngineMetrics::default())
     }
 
     /// Returns the engine's current load. A configured capacity overrides the capacity that the engine reports.
-    pub(super) async fn reading(&self, size: Reading, config: &Replicas) -> Result<Reading, Trouble> {
+    pub(super) async fn fetch_load(
+        &self,
+        size: EngineMetrics,
+        config: &Replicas,
+    ) -> Result<EngineMetrics, EngineError> {
         let (status, text) = self.get("/metrics").await?;
         if status == StatusCode::SERVICE_UNAVAILABLE {
-            return Err(Trouble::Status("/metrics", status.as_u16()));
+            return Err(EngineError::Status("/metrics", status.as_u16()));
         }
         let said = if status.is_success() { gauges::read(&text, size) } else { size };
         let chosen = |number: u32| (number > 0).then_some(number);
-        Ok(Reading {
+        Ok(EngineMetrics {
             slots: chosen(config.slots).or(said.slots),
             kv_tokens: chosen(config.kv_tokens).or(said.kv_tokens),
             ..said
@@ -75,19 +79,20 @@ impl Engine<'_> {
     }
 
     /// Sends a GET request for `path`, relative to the base URL without its `/v1` suffix.
-    async fn get(&self, path: &str) -> Result<(StatusCode, String), Trouble> {
+    async fn get(&self, path: &str) -> Result<(StatusCode, String), EngineError> {
         let mut url = self.base.clone();
         let root = self.base.path().trim_end_matches('/');
         url.set_path(&format!("{}{path}", root.strip_suffix("/v1").unwrap_or(root)));
         let mut request = reqwest::Request::new(http::Method::GET, url);
-        self.target.put_key(request.headers_mut());
+        self.target.add_key_header(request.headers_mut());
         let asked = async {
-            let (head, body) = self.client.ask(request).await.map_err(|_| Trouble::Unreachable)?.into_parts();
+            let (head, body) =
+                self.client.send_side_request(request).await.map_err(|_| EngineError::Unreachable)?.into_parts();
             let body =
-                Limited::new(body, ANSWER_BYTES_MAX).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+                Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
             Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
         };
-        tokio::time::timeout(ANSWER_WITHIN, asked).await.unwrap_or(Err(Trouble::Late))
+        tokio::time::timeout(RESPONSE_TIMEOUT, asked).await.unwrap_or(Err(EngineError::Late))
     }
 }
 
@@ -100,7 +105,7 @@ impl Engine<'_> {
 /// - TGI: `Info` in `router/src/lib.rs`. Later releases do not report the memory size.
 /// - Ollama: the FAQ. Ollama runs one request at a time unless `OLLAMA_NUM_PARALLEL` is higher, and no route reports
 ///   that setting.
-fn size_in(path: &str, said: &Value) -> Option<Reading> {
+fn parse_capacity(path: &str, said: &Value) -> Option<EngineMetrics> {
     let number =
         |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok()).filter(|&number| number > 0);
     let (slots, kv_tokens) = match path {
@@ -116,7 +121,7 @@ fn size_in(path: &str, said: &Value) -> Option<Reading> {
         "/info" => (Some(number(&said["max_concurrent_requests"])?), number(&said["max_batch_total_tokens"])),
         _ => (said["version"].is_string().then_some(Some(1))?, None),
     };
-    Some(Reading { slots, kv_tokens, ..Reading::default() })
+    Some(EngineMetrics { slots, kv_tokens, ..EngineMetrics::default() })
 }
 
 #[cfg(test)]
@@ -143,7 +148,7 @@ mod tests {
             ("/api/version", json!({"version": "0.12.6"}), Some((Some(1), None))),
             ("/props", json!({"detail": "Not Found"}), None),
         ] {
-            assert_eq!(size_in(path, &said).map(|size| (size.slots, size.kv_tokens)), size, "{path}");
+            assert_eq!(parse_capacity(path, &said).map(|size| (size.slots, size.kv_tokens)), size, "{path}");
         }
     }
 }

@@ -3,24 +3,24 @@
 //! Sources: `vllm/v1/metrics/loggers.py` in vLLM, the scheduler's collector in `python/sglang/srt` in `SGLang`,
 //! `backends/v3/src/backend.rs` in TGI, and a recording of llama.cpp.
 
-use ledger::entry::Reading;
+use ledger::entry::EngineMetrics;
 use std::collections::BTreeMap;
 
-const RUNNING: [&str; 4] =
+const RUNNING_METRICS: [&str; 4] =
     ["vllm:num_requests_running", "sglang:num_running_reqs", "llamacpp:requests_processing", "tgi_batch_current_size"];
-const WAITING: [&str; 4] =
+const WAITING_METRICS: [&str; 4] =
     ["vllm:num_requests_waiting", "sglang:num_queue_reqs", "llamacpp:requests_deferred", "tgi_queue_size"];
 
 /// The metrics for KV cache utilization, from 0 to 1. Earlier vLLM releases use the second name.
-const PART_USED: [&str; 3] = ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage"];
-const TOKENS_USED: [&str; 2] = ["sglang:num_used_tokens", "tgi_batch_current_max_tokens"];
+const CACHE_USAGE_METRICS: [&str; 3] = ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage"];
+const USED_TOKENS_METRICS: [&str; 2] = ["sglang:num_used_tokens", "tgi_batch_current_max_tokens"];
 
 /// The vLLM metric whose labels contain the KV cache size.
 const VLLM_CACHE: &str = "vllm:cache_config_info";
-const TOKENS: [&str; 2] = [VLLM_CACHE, "sglang:max_total_num_tokens"];
+const CACHE_SIZE_METRICS: [&str; 2] = [VLLM_CACHE, "sglang:max_total_num_tokens"];
 
 /// Parses an engine's metrics. `size` supplies the capacity values that the metrics do not report.
-pub(super) fn read(text: &str, size: Reading) -> Reading {
+pub(super) fn read(text: &str, size: EngineMetrics) -> EngineMetrics {
     // One server can run several engines, whose values are summed. All GPUs of one engine report the same value.
     let mut values: BTreeMap<&str, BTreeMap<&str, f64>> = BTreeMap::new();
     for (name, labels, value) in text.lines().filter_map(sample) {
@@ -30,14 +30,16 @@ pub(super) fn read(text: &str, size: Reading) -> Reading {
     }
     let first = |names: &[&str]| names.iter().find_map(|name| values.get(*name));
     let sum = |names: &[&str]| first(names).map(|engines| engines.values().sum::<f64>());
-    let kv_tokens = sum(&TOKENS).filter(|&tokens| tokens > 0.0).map(|tokens| tokens as u32).or(size.kv_tokens);
-    let part = first(&PART_USED).map(|engines| engines.values().sum::<f64>() / engines.len() as f64);
-    let kv_used = part.zip(kv_tokens).map(|(part, all)| part.min(1.0) * f64::from(all)).or_else(|| sum(&TOKENS_USED));
-    Reading {
+    let kv_tokens =
+        sum(&CACHE_SIZE_METRICS).filter(|&tokens| tokens > 0.0).map(|tokens| tokens as u32).or(size.kv_tokens);
+    let part = first(&CACHE_USAGE_METRICS).map(|engines| engines.values().sum::<f64>() / engines.len() as f64);
+    let kv_used =
+        part.zip(kv_tokens).map(|(part, all)| part.min(1.0) * f64::from(all)).or_else(|| sum(&USED_TOKENS_METRICS));
+    EngineMetrics {
         slots: size.slots,
         kv_tokens,
-        running: sum(&RUNNING).map(|requests| requests as u32),
-        waiting: sum(&WAITING).map_or(0, |requests| requests as u32),
+        running: sum(&RUNNING_METRICS).map(|requests| requests as u32),
+        waiting: sum(&WAITING_METRICS).map_or(0, |requests| requests as u32),
         kv_used: kv_used.map(|tokens| tokens.round() as u32),
     }
 }
@@ -45,7 +47,9 @@ pub(super) fn read(text: &str, size: Reading) -> Reading {
 /// Parses a line into its name, labels and value. Returns `None` for metrics that are not used.
 fn sample(line: &str) -> Option<(&str, &str, f64)> {
     let (name, rest) = line.split_at(line.find(['{', ' '])?);
-    [&RUNNING[..], &WAITING, &PART_USED, &TOKENS_USED, &TOKENS].into_iter().find(|names| names.contains(&name))?;
+    [&RUNNING_METRICS[..], &WAITING_METRICS, &CACHE_USAGE_METRICS, &USED_TOKENS_METRICS, &CACHE_SIZE_METRICS]
+        .into_iter()
+        .find(|names| names.contains(&name))?;
     let (labels, value) = rest.rsplit_once('}').unwrap_or(("", rest));
     let number = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
     let of_label = |name| label(labels, name).and_then(number);
@@ -86,7 +90,7 @@ sglang:max_total_num_tokens{model_name="m",tp_rank="0"} 50000.0"#;
         let tgi = "tgi_queue_size 2\ntgi_batch_current_size 5\ntgi_batch_current_max_tokens 6000 1700000000\n";
         // Recorded from llama.cpp b9222 with three requests and two slots.
         let llama = include_str!("../../../../../tests/replicas/llama_metrics.txt");
-        let size = Reading { slots: Some(2), kv_tokens: Some(4_096), ..Reading::default() };
+        let size = EngineMetrics { slots: Some(2), kv_tokens: Some(4_096), ..EngineMetrics::default() };
         for (text, expected) in [
             (vllm, (Some(32_000), Some(7), 1, Some(12_000))),
             (sglang, (Some(50_000), Some(7), 3, Some(33_000))),
@@ -94,7 +98,7 @@ sglang:max_total_num_tokens{model_name="m",tp_rank="0"} 50000.0"#;
             (llama, (Some(4_096), Some(2), 1, None)),
             ("<html>\ntgi_batch_current_size NaN\ntgi_queue_size -4\n{", (Some(4_096), None, 0, None)),
         ] {
-            let Reading { kv_tokens, running, waiting, kv_used, .. } = read(text, size);
+            let EngineMetrics { kv_tokens, running, waiting, kv_used, .. } = read(text, size);
             assert_eq!((kv_tokens, running, waiting, kv_used), expected, "{text}");
         }
     }

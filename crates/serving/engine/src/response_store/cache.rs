@@ -1,62 +1,62 @@
 //! The response cache. Cached responses are stored like idempotent responses, keyed by the hash of the request. The
 //! ledger records which node has each response.
 
-use super::{AnswerRight, AnswerStore, ClaimResult, KeyedRequest, StoredAnswer, remove};
+use super::{ClaimResult, KeyedRequest, ResponseClaim, ResponseStore, SavedResponse, remove};
 use bytes::Bytes;
 use dialects::chat::Usage;
-use gateway_config::prices::Terms;
+use gateway_config::prices::BillingTerms;
 use ledger::entry::Op;
 use ledger::model::Scope;
 use ledger::state::CLAIMS_MAX;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::cache_settings::CacheTerms;
-use store::usage::{Billed, RequestId};
+use store::cache_settings::TenantCacheSettings;
+use store::usage::{BillingDetails, RequestId};
 
 /// The maximum time that a request waits for the cache, or for an identical request in flight, before it is served
 /// without the cache.
 ///
 /// A decision by the leader and a fetch from another node take about 1 s at the largest supported distance (150 ms).
-const WITHIN: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of cache misses between two counts of the ledger's claims.
 ///
 /// Half of the claim limit is kept for idempotency keys, because a request with an idempotency key is rejected if it
 /// cannot get a claim.
-const COUNT_EVERY: usize = 4_096;
+const MISSES_PER_RECOUNT: usize = 4_096;
 
 /// The header of a stored response that records its usage.
-const USED: &str = "x-tokligence-used";
+const USAGE_HEADER: &str = "x-tokligence-used";
 
 /// The result of a cache lookup.
-pub enum Cached {
+pub enum CacheLookup {
     /// The cached response, its usage and its provider's prompt cache write percentages.
-    Hit(StoredAnswer, Box<Usage>, [u64; 2]),
+    Hit(SavedResponse, Box<Usage>, [u64; 2]),
     /// No response is cached, so this request's response should be stored.
-    Miss(AnswerRight),
+    Miss(ResponseClaim),
 }
 
-impl AnswerStore {
+impl ResponseStore {
     /// Looks up the cached response for the request hash `name`. If `new` is set, any cached response is bypassed.
     /// Returns `None` if the cache is unavailable or full.
-    pub async fn cached(
+    pub async fn lookup_cache(
         self: &Arc<Self>,
-        terms: &CacheTerms,
+        terms: &TenantCacheSettings,
         name: [u8; 32],
         id: RequestId,
         new: bool,
-    ) -> Option<Cached> {
+    ) -> Option<CacheLookup> {
         let key = std::array::from_fn(|at| name[at]);
         let asked = std::array::from_fn(|at| name[16 + at]);
         let keyed = KeyedRequest { owner: owner(terms.scope), key, asked };
         let look = async {
             // Another request can claim the key between two steps, so try several times.
             for _ in 0..3 {
-                if let Some(claim) = self.standing(key) {
+                if let Some(claim) = self.current_claim(key) {
                     if claim.asked == asked
                         && !new
-                        && let Ok(Some(stored)) = self.answer_of(claim.node, claim.request).await
+                        && let Ok(Some(stored)) = self.fetch_response(claim.node, claim.request).await
                     {
                         return hit(stored);
                     }
@@ -67,17 +67,17 @@ impl AnswerStore {
                     return None;
                 }
                 let ttl_us = terms.ttl_s.saturating_mul(1_000_000);
-                if let ClaimResult::AnswerRight(right) = self.claim_for(keyed, id, ttl_us).await.ok()? {
-                    return Some(Cached::Miss(right));
+                if let ClaimResult::AnswerRight(right) = self.claim_with_ttl(keyed, id, ttl_us).await.ok()? {
+                    return Some(CacheLookup::Miss(right));
                 }
             }
             None
         };
-        tokio::time::timeout(WITHIN, look).await.ok()?
+        tokio::time::timeout(LOOKUP_TIMEOUT, look).await.ok()?
     }
 
     fn has_claims_left(&self) -> bool {
-        if self.misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(COUNT_EVERY) {
+        if self.misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_PER_RECOUNT) {
             let now = self.leader.stamp();
             let claims = self.leader.with_state(|state| state.claims().filter(|(_, claim)| claim.until > now).count());
             self.is_full.store(claims >= CLAIMS_MAX / 2, Ordering::Relaxed);
@@ -86,18 +86,18 @@ impl AnswerStore {
     }
 
     /// Returns the maximum time that a response stays on disk, in seconds.
-    pub fn lasts_s(&self) -> u64 {
+    pub fn retention_s(&self) -> u64 {
         self.hours.saturating_mul(3_600)
     }
 
     /// Returns the number and total size in bytes of this node's responses in a cache.
-    pub fn cached_of(&self, scope: Scope) -> (u64, u64) {
-        self.room.held_by(owner(scope))
+    pub fn cache_size(&self, scope: Scope) -> (u64, u64) {
+        self.room.owner_usage(owner(scope))
     }
 
     /// Deletes a cache's responses from this node's disk.
     pub async fn remove_cached(&self, scope: Scope) {
-        let paths: Vec<_> = self.room.forget(owner(scope)).into_iter().map(|name| self.path(name)).collect();
+        let paths: Vec<_> = self.room.remove_owner(owner(scope)).into_iter().map(|name| self.path(name)).collect();
         // A file that cannot be deleted is never read again, and is removed with its hour's directory.
         let _ = tokio::task::spawn_blocking(move || remove(&paths)).await;
     }
@@ -109,23 +109,25 @@ fn owner(scope: Scope) -> [u8; 16] {
     scope.id.map(|byte| !byte)
 }
 
-fn hit(mut stored: StoredAnswer) -> Option<Cached> {
-    let (_, used) = stored.headers.remove(stored.headers.iter().position(|(name, _)| name == USED)?);
+fn hit(mut stored: SavedResponse) -> Option<CacheLookup> {
+    let (_, used) = stored.headers.remove(stored.headers.iter().position(|(name, _)| name == USAGE_HEADER)?);
     let mut parts = used.splitn(3, ' ');
     let prompt = parts.next()?.parse().ok()?;
     let completion = parts.next()?.parse().ok()?;
-    let (usage, terms) = Billed::parse(parts.next().unwrap_or_default())?.usage(prompt, completion)?;
-    Some(Cached::Hit(stored, Box::new(usage), terms.cache_write_percent))
+    let (usage, terms) = BillingDetails::parse(parts.next().unwrap_or_default())?.usage(prompt, completion)?;
+    Some(CacheLookup::Hit(stored, Box::new(usage), terms.cache_write_percent))
 }
 
-impl StoredAnswer {
+impl SavedResponse {
     /// Attaches the usage by which the response is priced when it is served from the cache.
     #[must_use]
-    pub fn having_used(mut self, usage: &Usage, cache_write_percent: [u64; 2]) -> Self {
+    pub fn with_usage(mut self, usage: &Usage, cache_write_percent: [u64; 2]) -> Self {
         // A hit is charged at the requested model's price, whichever model produced the response.
         let usage = &Usage { served_by: None, ..usage.clone() };
-        let billed = Billed::of(usage, Terms { cache_write_percent, ..Terms::default() }, false).written();
-        self.headers.push((USED.to_owned(), format!("{} {} {billed}", usage.prompt, usage.completion)));
+        let billed =
+            BillingDetails::from_usage(usage, BillingTerms { cache_write_percent, ..BillingTerms::default() }, false)
+                .encode();
+        self.headers.push((USAGE_HEADER.to_owned(), format!("{} {} {billed}", usage.prompt, usage.completion)));
         self
     }
 

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
-use store::disk_share::{reserve, to_free};
+use store::disk_share::{bytes_to_free, reserve};
 
 /// The smallest unit of space that file systems allocate.
-const BLOCK: u64 = 4_096;
+const BLOCK_BYTES: u64 = 4_096;
 
 /// The number of bytes that are read from a file to find its head.
 const HEAD_MAX: u64 = 4_096;
@@ -18,7 +18,7 @@ const HEAD_MAX: u64 = 4_096;
 pub(super) type Owner = [u8; 16];
 
 /// A request ID, which is also the file name of the response. IDs increase over time.
-pub(super) type Name = [u8; 16];
+pub(super) type ResponseFileId = [u8; 16];
 
 /// The disk usage of the stored responses.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ struct StoredSize {
 struct OwnedFiles {
     total: u64,
     /// The size of each response, oldest first.
-    answers: BTreeMap<Name, u64>,
+    answers: BTreeMap<ResponseFileId, u64>,
 }
 
 impl DiskSpace {
@@ -48,15 +48,15 @@ impl DiskSpace {
 
     /// Accounts for a new response and returns the responses to evict: first the owner's oldest, then the oldest
     /// overall. Returns `None` if the response does not fit even after eviction.
-    pub(super) fn take(&self, owner: Owner, name: Name, bytes: u64) -> Option<Vec<Name>> {
-        let size = bytes.div_ceil(BLOCK) * BLOCK;
+    pub(super) fn allocate(&self, owner: Owner, name: ResponseFileId, bytes: u64) -> Option<Vec<ResponseFileId>> {
+        let size = bytes.div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
         let mut held = self.held.lock();
         let mut gone = Vec::new();
         loop {
             let own = held.owners.get(&owner).map_or(0, |owned| owned.total);
-            let whose = match to_free(own, held.total, size, self.most)? {
+            let whose = match bytes_to_free(own, held.total, size, self.most)? {
                 0 if held.total + size <= self.most - reserve(self.most) => break,
-                0 => held.oldest()?,
+                0 => held.oldest_owner()?,
                 _ => owner,
             };
             gone.extend(held.remove_first(whose));
@@ -66,12 +66,12 @@ impl DiskSpace {
     }
 
     /// Returns the number of an owner's responses and the space that they use.
-    pub(super) fn held_by(&self, owner: Owner) -> (u64, u64) {
+    pub(super) fn owner_usage(&self, owner: Owner) -> (u64, u64) {
         self.held.lock().owners.get(&owner).map_or((0, 0), |owned| (owned.answers.len() as u64, owned.total))
     }
 
     /// Stops tracking an owner's responses and returns their names.
-    pub(super) fn forget(&self, owner: Owner) -> Vec<Name> {
+    pub(super) fn remove_owner(&self, owner: Owner) -> Vec<ResponseFileId> {
         let mut held = self.held.lock();
         let owned = held.owners.remove(&owner).unwrap_or_default();
         held.total -= owned.total;
@@ -79,7 +79,7 @@ impl DiskSpace {
     }
 
     /// Stops tracking the responses of all requests older than `name`.
-    pub(super) fn forget_before(&self, name: Name) {
+    pub(super) fn remove_before(&self, name: ResponseFileId) {
         let mut held = self.held.lock();
         let held = &mut *held;
         held.owners.retain(|_, owned| {
@@ -92,18 +92,18 @@ impl DiskSpace {
     }
 
     /// Accounts for the responses that are already in `folder`. This function blocks.
-    pub(super) fn look(&self, folder: &Path) -> io::Result<()> {
+    pub(super) fn scan(&self, folder: &Path) -> io::Result<()> {
         let Ok(hours) = fs::read_dir(folder) else { return Ok(()) };
         for hour in hours {
             let Ok(files) = fs::read_dir(hour?.path()) else { continue };
             for file in files {
                 let file = file?;
-                let mut name = Name::default();
+                let mut name = ResponseFileId::default();
                 let is_answer =
                     file.file_name().to_str().is_some_and(|text| hex::decode_to_slice(text, &mut name).is_ok());
                 // A file that was deleted during the scan uses no space.
                 if let (true, Ok(about)) = (is_answer, file.metadata()) {
-                    let size = about.len().div_ceil(BLOCK) * BLOCK;
+                    let size = about.len().div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
                     self.held.lock().add(owner(&file.path()).unwrap_or_default(), name, size);
                 }
             }
@@ -116,11 +116,11 @@ impl DiskSpace {
 fn owner(path: &Path) -> Option<Owner> {
     let mut head = Vec::new();
     File::open(path).ok()?.take(HEAD_MAX).read_to_end(&mut head).ok()?;
-    super::owner_in(&head)
+    super::parse_owner(&head)
 }
 
 impl StoredSize {
-    fn add(&mut self, owner: Owner, name: Name, size: u64) {
+    fn add(&mut self, owner: Owner, name: ResponseFileId, size: u64) {
         let owned = self.owners.entry(owner).or_default();
         // A response that was written during the directory scan is added twice.
         if owned.answers.insert(name, size).is_none() {
@@ -130,12 +130,12 @@ impl StoredSize {
     }
 
     /// Returns the owner of the oldest response.
-    fn oldest(&self) -> Option<Owner> {
+    fn oldest_owner(&self) -> Option<Owner> {
         let first = |(owner, owned): (&Owner, &OwnedFiles)| owned.answers.keys().next().map(|name| (*name, *owner));
         self.owners.iter().filter_map(first).min().map(|(_, owner)| owner)
     }
 
-    fn remove_first(&mut self, owner: Owner) -> Option<Name> {
+    fn remove_first(&mut self, owner: Owner) -> Option<ResponseFileId> {
         let owned = self.owners.get_mut(&owner)?;
         let (name, size) = owned.answers.pop_first()?;
         owned.total -= size;
@@ -151,31 +151,31 @@ impl StoredSize {
 mod tests {
     use super::*;
 
-    fn name(number: u8) -> Name {
-        let mut name = Name::default();
+    fn name(number: u8) -> ResponseFileId {
+        let mut name = ResponseFileId::default();
         name[0] = number;
         name
     }
 
     #[test]
     fn short_responses_count_their_disk_usage_and_the_oldest_are_evicted_first() {
-        let room = DiskSpace::new(10 * BLOCK);
+        let room = DiskSpace::new(10 * BLOCK_BYTES);
         let one = [1; 16];
         let two = [2; 16];
         for number in 0..5 {
-            assert_eq!(room.take(one, name(number), 300), Some(vec![]), "{number}");
+            assert_eq!(room.allocate(one, name(number), 300), Some(vec![]), "{number}");
         }
         // A single owner can use half of the space.
-        assert_eq!(room.take(one, name(5), 300), Some(vec![name(0)]));
-        assert_eq!(room.take(two, name(6), 2 * BLOCK), Some(vec![]));
+        assert_eq!(room.allocate(one, name(5), 300), Some(vec![name(0)]));
+        assert_eq!(room.allocate(two, name(6), 2 * BLOCK_BYTES), Some(vec![]));
         // With two owners, the second can use a third. Its two-block file is evicted for another two-block file.
-        assert_eq!(room.take(two, name(7), BLOCK + 1), Some(vec![name(6)]));
-        assert_eq!(room.take(two, name(7), 4 * BLOCK), None);
+        assert_eq!(room.allocate(two, name(7), BLOCK_BYTES + 1), Some(vec![name(6)]));
+        assert_eq!(room.allocate(two, name(7), 4 * BLOCK_BYTES), None);
         // Once nine of ten blocks are used, the oldest response overall is evicted for a new owner.
-        assert_eq!(room.take([3; 16], name(8), 1), Some(vec![]));
-        assert_eq!(room.take([4; 16], name(9), 1), Some(vec![]));
-        assert_eq!(room.take([5; 16], name(10), 1), Some(vec![name(1)]));
-        room.forget_before(name(7));
-        assert_eq!(room.held.lock().total, 5 * BLOCK);
+        assert_eq!(room.allocate([3; 16], name(8), 1), Some(vec![]));
+        assert_eq!(room.allocate([4; 16], name(9), 1), Some(vec![]));
+        assert_eq!(room.allocate([5; 16], name(10), 1), Some(vec![name(1)]));
+        room.remove_before(name(7));
+        assert_eq!(room.held.lock().total, 5 * BLOCK_BYTES);
     }
 }

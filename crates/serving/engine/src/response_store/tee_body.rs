@@ -1,7 +1,7 @@
 //! A response body that is copied while it is sent, and stored before the client receives its end. If the client
 //! disconnects, the rest of the body is still read.
 
-use super::{AnswerRight, StoredAnswer};
+use super::{ResponseClaim, SavedResponse};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
@@ -13,21 +13,21 @@ use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 
 /// A response body that stores a copy of itself.
-pub struct CopiedBody {
+pub struct TeeBody {
     /// The wrapped body, or `None` after it has ended.
     inner: Option<Body>,
-    copy: Option<Copy>,
+    copy: Option<ResponseCopy>,
     /// The future that stores the response, and the last chunk, which is held back until the future completes.
     held: Option<(BoxFuture<'static, ()>, Option<Bytes>)>,
 }
 
-struct Copy {
-    right: AnswerRight,
-    kept: StoredAnswer,
+struct ResponseCopy {
+    right: ResponseClaim,
+    kept: SavedResponse,
     bytes: BytesMut,
 }
 
-impl Copy {
+impl ResponseCopy {
     /// Appends a chunk to the copy. Returns `false` if the copy would exceed the size limit.
     fn add(&mut self, data: &[u8]) -> bool {
         let has_room = self.bytes.len() + data.len() <= self.right.bytes_max();
@@ -37,16 +37,17 @@ impl Copy {
         has_room
     }
 
-    async fn keep(self) {
-        self.right.keep(self.kept, &self.bytes).await;
+    async fn store(self) {
+        self.right.save(self.kept, &self.bytes).await;
     }
 }
 
-impl CopiedBody {
+impl TeeBody {
     /// Wraps a response so that its body is copied while it is sent.
-    pub fn wrap(response: Response<Body>, right: AnswerRight) -> Response<Body> {
+    pub fn wrap(response: Response<Body>, right: ResponseClaim) -> Response<Body> {
         let (head, body) = response.into_parts();
-        let copy = Copy { kept: StoredAnswer::of(&head, right.request()), right, bytes: BytesMut::new() };
+        let copy =
+            ResponseCopy { kept: SavedResponse::from_head(&head, right.request()), right, bytes: BytesMut::new() };
         Response::from_parts(head, Body::new(Self { inner: Some(body), copy: Some(copy), held: None }))
     }
 
@@ -64,7 +65,7 @@ impl CopiedBody {
         self.held = Some((
             Box::pin(async move {
                 if let Some(copy) = copy {
-                    copy.keep().await
+                    copy.store().await
                 }
             }),
             last,
@@ -72,7 +73,7 @@ impl CopiedBody {
     }
 }
 
-impl http_body::Body for CopiedBody {
+impl http_body::Body for TeeBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -109,7 +110,7 @@ impl http_body::Body for CopiedBody {
     }
 }
 
-impl Drop for CopiedBody {
+impl Drop for TeeBody {
     fn drop(&mut self) {
         // Without a runtime, the process is exiting and the response cannot be stored.
         let Ok(runtime) = Handle::try_current() else { return };
@@ -124,7 +125,7 @@ impl Drop for CopiedBody {
                     return;
                 }
             }
-            copy.keep().await;
+            copy.store().await;
         });
     }
 }

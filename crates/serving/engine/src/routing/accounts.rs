@@ -13,7 +13,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 /// The maximum number of conversations that are tracked.
-const MOST: NonZeroUsize = NonZeroUsize::new(65_536).unwrap();
+const CONVERSATIONS_MAX: NonZeroUsize = NonZeroUsize::new(65_536).unwrap();
 
 /// An account at a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,34 +24,34 @@ pub struct Account {
 
 /// The origin of the reasoning signatures in a conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seals {
+pub struct SignatureOrigin {
     /// The account that produced the latest signatures.
     pub(crate) of: Account,
     /// Whether other accounts have signed too, in which case every account would reject some signatures.
     is_mixed: bool,
 }
 
-impl Seals {
+impl SignatureOrigin {
     /// Returns whether `account` would reject these signatures.
-    pub(crate) fn are_foreign_to(&self, account: &Account) -> bool {
+    pub(crate) fn is_foreign_to(&self, account: &Account) -> bool {
         self.is_mixed || self.of.dialect == account.dialect && self.of != *account
     }
 }
 
 /// The origins of reasoning signatures, by conversation.
 #[derive(Debug)]
-pub struct Accounts(Mutex<LruCache<u64, Seals>>);
+pub struct ConversationAccounts(Mutex<LruCache<u64, SignatureOrigin>>);
 
-impl Default for Accounts {
+impl Default for ConversationAccounts {
     fn default() -> Self {
         // An unbounded cache allocates on demand. `note` enforces the size limit.
         Self(Mutex::new(LruCache::unbounded()))
     }
 }
 
-impl Accounts {
+impl ConversationAccounts {
     /// Returns the origin of a conversation's signatures, or `None` if no model has responded in it yet.
-    pub(crate) fn of(&self, conversation: Conversation) -> Option<Seals> {
+    pub(crate) fn get(&self, conversation: Conversation) -> Option<SignatureOrigin> {
         let mut known = self.0.lock();
         let answered = conversation.answered?;
         known.get(&answered).cloned().or_else(|| known.get(&conversation.begun).cloned())
@@ -61,15 +61,18 @@ impl Accounts {
     ///
     /// Conversations with the same beginning cannot be told apart when one of them continues. If different accounts
     /// served them, their signatures are marked as mixed.
-    pub(crate) fn note(&self, conversation: Conversation, account: &Account) {
+    pub(crate) fn record(&self, conversation: Conversation, account: &Account) {
         let before = match conversation.answered {
-            Some(_) => self.of(conversation),
+            Some(_) => self.get(conversation),
             None => self.0.lock().get(&conversation.begun).cloned(),
         };
         let is_mixed = before.is_some_and(|before| before.is_mixed || before.of != *account);
         let mut known = self.0.lock();
-        known.put(conversation.answered.unwrap_or(conversation.begun), Seals { of: account.clone(), is_mixed });
-        if known.len() > MOST.get() {
+        known.put(
+            conversation.answered.unwrap_or(conversation.begun),
+            SignatureOrigin { of: account.clone(), is_mixed },
+        );
+        if known.len() > CONVERSATIONS_MAX.get() {
             known.pop_lru();
         }
     }
@@ -85,22 +88,22 @@ mod tests {
         let one = account(Dialect::Anthropic, "one");
         let other = account(Dialect::Anthropic, "other");
         let gemini = account(Dialect::Gemini, "one");
-        let accounts = Accounts::default();
+        let accounts = ConversationAccounts::default();
         let turn = |begun, answered| Conversation { begun, answered };
-        assert_eq!(accounts.of(turn(7, Some(71))), None);
-        accounts.note(turn(7, None), &one);
-        assert_eq!(accounts.of(turn(7, None)), None, "nobody has sealed anything yet");
-        let seals = accounts.of(turn(7, Some(71))).unwrap();
+        assert_eq!(accounts.get(turn(7, Some(71))), None);
+        accounts.record(turn(7, None), &one);
+        assert_eq!(accounts.get(turn(7, None)), None, "nobody has sealed anything yet");
+        let seals = accounts.get(turn(7, Some(71))).unwrap();
         assert_eq!(seals.of, one);
-        assert!(!seals.are_foreign_to(&one) && seals.are_foreign_to(&other));
-        assert!(!seals.are_foreign_to(&gemini), "those of other vendors say whose they are");
-        accounts.note(turn(7, Some(71)), &one);
-        accounts.note(turn(7, Some(71)), &other);
-        let seals = accounts.of(turn(7, Some(71))).unwrap();
-        assert!(seals.are_foreign_to(&one) && seals.are_foreign_to(&other));
+        assert!(!seals.is_foreign_to(&one) && seals.is_foreign_to(&other));
+        assert!(!seals.is_foreign_to(&gemini), "those of other vendors say whose they are");
+        accounts.record(turn(7, Some(71)), &one);
+        accounts.record(turn(7, Some(71)), &other);
+        let seals = accounts.get(turn(7, Some(71))).unwrap();
+        assert!(seals.is_foreign_to(&one) && seals.is_foreign_to(&other));
 
-        accounts.note(turn(8, None), &one);
-        accounts.note(turn(8, None), &other);
-        assert!(accounts.of(turn(8, Some(81))).unwrap().are_foreign_to(&other), "it may be the first one's");
+        accounts.record(turn(8, None), &one);
+        accounts.record(turn(8, None), &other);
+        assert!(accounts.get(turn(8, Some(81))).unwrap().is_foreign_to(&other), "it may be the first one's");
     }
 }

@@ -6,19 +6,19 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The smoothing factor. Each prompt has a weight of `1 / MEMORY` in the moving average.
-const MEMORY: u64 = 32;
+const SMOOTHING_FACTOR: u64 = 32;
 
 /// Decaying sums of the input tokens that the gateway counted and of the tokens that were finally charged to the
 /// limits.
 #[derive(Debug, Default)]
-pub struct CountedPrompts {
+pub struct ChargedTokenRatio {
     all: AtomicU64,
     counted: AtomicU64,
 }
 
-impl CountedPrompts {
+impl ChargedTokenRatio {
     /// Estimates how many of `prompt` input tokens will count toward the limits.
-    pub fn of(&self, prompt: u64) -> u64 {
+    pub fn estimate(&self, prompt: u64) -> u64 {
         let all = self.all.load(Ordering::Relaxed);
         let counted = self.counted.load(Ordering::Relaxed);
         if all == 0 {
@@ -29,9 +29,9 @@ impl CountedPrompts {
     }
 
     /// Records that `counted` tokens were charged for a prompt that the gateway counted as `prompt` tokens.
-    pub fn note(&self, counted: u64, prompt: u64) {
+    pub fn record(&self, counted: u64, prompt: u64) {
         for (sum, tokens) in [(&self.all, prompt), (&self.counted, counted)] {
-            let next = |sum: u64| Some((sum - sum / MEMORY).saturating_add(tokens));
+            let next = |sum: u64| Some((sum - sum / SMOOTHING_FACTOR).saturating_add(tokens));
             // The update cannot fail, because the closure always returns `Some`.
             let _ = sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         }
@@ -44,13 +44,13 @@ mod tests {
 
     #[test]
     fn the_counted_fraction_converges_weighted_by_tokens_rather_than_prompts() {
-        let counted = CountedPrompts::default();
-        assert_eq!(counted.of(5_000), 5_000, "nothing is known");
+        let counted = ChargedTokenRatio::default();
+        assert_eq!(counted.estimate(5_000), 5_000, "nothing is known");
         for _ in 0..300 {
-            counted.note(10_000, 100_000);
-            counted.note(100, 100);
+            counted.record(10_000, 100_000);
+            counted.record(100, 100);
         }
-        assert!((9_900..=10_300).contains(&counted.of(100_000)), "{}", counted.of(100_000));
-        assert_eq!(counted.of(1), 1);
+        assert!((9_900..=10_300).contains(&counted.estimate(100_000)), "{}", counted.estimate(100_000));
+        assert_eq!(counted.estimate(1), 1);
     }
 }

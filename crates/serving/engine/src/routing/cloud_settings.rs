@@ -1,6 +1,6 @@
 //! The additional settings of a target at Vertex AI, Azure or Bedrock.
 
-use super::credential::Form;
+use super::credential::KeyHeaderFormat;
 use crate::cloud::CloudIdentity;
 use dialects::Wire;
 use dialects::cloud::{ClaudeHeaders, Cloud, INVOKE_PATH};
@@ -10,13 +10,13 @@ use reqwest::Url;
 use std::sync::Arc;
 
 /// The header with which Anthropic clients enable beta features.
-pub(crate) const BETA: &str = "anthropic-beta";
+pub(crate) const BETA_HEADER: &str = "anthropic-beta";
 /// The header with which Anthropic clients select the API version.
-pub(crate) const VERSION: &str = "anthropic-version";
+pub(crate) const VERSION_HEADER: &str = "anthropic-version";
 
 /// The cloud-specific settings of a target.
 #[derive(Debug)]
-pub struct AtCloud {
+pub struct CloudSettings {
     /// The cloud API through which the target is called.
     pub api: Cloud,
     /// The identity that supplies access tokens, or `None` if an API key is configured.
@@ -30,8 +30,11 @@ pub struct AtCloud {
     takes_all_betas: bool,
 }
 
-impl AtCloud {
-    pub(super) fn of(target: &gateway_config::Target, identity: Option<Arc<CloudIdentity>>) -> Option<Box<Self>> {
+impl CloudSettings {
+    pub(super) fn from_config(
+        target: &gateway_config::Target,
+        identity: Option<Arc<CloudIdentity>>,
+    ) -> Option<Box<Self>> {
         let api = target.cloud()?;
         let mut root = Url::parse(&target.base_url).ok()?;
         let own = if api == Cloud::Azure { "/deployments/" } else { "/anthropic/v1" };
@@ -45,7 +48,7 @@ impl AtCloud {
                 root.set_path(&above);
                 root
             }),
-            takes_all_betas: target.client_headers.iter().any(|pattern| pattern.fits(BETA)),
+            takes_all_betas: target.client_headers.iter().any(|pattern| pattern.matches(BETA_HEADER)),
         }))
     }
 
@@ -53,11 +56,11 @@ impl AtCloud {
     ///
     /// Sources: Google, "Get a Google Cloud API key"; `lib/azure.py` in the `openai` package; AWS, "Use an Amazon
     /// Bedrock API key".
-    pub(super) fn key_form(&self, dialect: Dialect) -> Form {
+    pub(super) fn key_header_format(&self, dialect: Dialect) -> KeyHeaderFormat {
         match self.api {
-            Cloud::Vertex => Form::of(Dialect::Gemini, false),
-            Cloud::Azure => Form::of(dialect, dialect == Dialect::Openai),
-            Cloud::Bedrock | Cloud::BedrockMantle => Form::of(Dialect::Openai, false),
+            Cloud::Vertex => KeyHeaderFormat::for_dialect(Dialect::Gemini, false),
+            Cloud::Azure => KeyHeaderFormat::for_dialect(dialect, dialect == Dialect::Openai),
+            Cloud::Bedrock | Cloud::BedrockMantle => KeyHeaderFormat::for_dialect(Dialect::Openai, false),
         }
     }
 
@@ -65,7 +68,7 @@ impl AtCloud {
     /// addition to chat completions.
     ///
     /// Azure's older URL format supports the Responses API only in some versions.
-    pub(super) fn has_openai(&self, model: &str) -> (bool, bool) {
+    pub(super) fn openai_support(&self, model: &str) -> (bool, bool) {
         let is_gpt = model.split_once("openai.gpt-").is_some_and(|(_, rest)| !rest.starts_with("oss"));
         match self.api {
             Cloud::Vertex => (false, false),
@@ -76,17 +79,24 @@ impl AtCloud {
 
     /// Returns the API version and beta features to forward from an Anthropic client's headers.
     pub fn claude_headers(&self, headers: &HeaderMap) -> ClaudeHeaders {
-        let said =
-            headers.get_all(BETA).iter().filter_map(|value| value.to_str().ok()).flat_map(|list| list.split(','));
+        let said = headers
+            .get_all(BETA_HEADER)
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|list| list.split(','));
         let mut betas: Vec<String> = Vec::new();
-        for beta in
-            said.map(str::trim).filter_map(|beta| if self.takes_all_betas { Some(beta) } else { self.api.beta(beta) })
+        for beta in said
+            .map(str::trim)
+            .filter_map(|beta| if self.takes_all_betas { Some(beta) } else { self.api.beta_name(beta) })
         {
             if !betas.iter().any(|known| known == beta) {
                 betas.push(beta.to_owned());
             }
         }
-        ClaudeHeaders { version: headers.get(VERSION).and_then(|value| value.to_str().ok()).map(str::to_owned), betas }
+        ClaudeHeaders {
+            version: headers.get(VERSION_HEADER).and_then(|value| value.to_str().ok()).map(str::to_owned),
+            betas,
+        }
     }
 
     /// Returns the base URL and full path for a path from [`Cloud::path`]. Returns `None` for Vertex AI if neither the

@@ -9,22 +9,22 @@ use parking_lot::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The minimum interval between log messages about falling back to the previous key.
-const LOG_EVERY_US: u64 = 60_000_000;
+const LOG_INTERVAL_US: u64 = 60_000_000;
 
 /// The time for which requests try the previous key first, after an admission expired before the provider had rejected
 /// the new key.
-const PREVIOUS_FIRST_US: u64 = 10_000_000;
+const PREFER_PREVIOUS_US: u64 = 10_000_000;
 
 /// The header name and value prefix with which a target expects its API key.
 #[derive(Clone, Debug)]
-pub struct Form {
+pub struct KeyHeaderFormat {
     name: HeaderName,
     before: &'static str,
 }
 
-impl Form {
+impl KeyHeaderFormat {
     /// Returns the key header format of an API format. Azure's variant of the OpenAI API uses a different header.
-    pub fn of(dialect: Dialect, is_azures: bool) -> Self {
+    pub fn for_dialect(dialect: Dialect, is_azures: bool) -> Self {
         let (name, before) = match dialect.family().vendor().key {
             _ if is_azures => ("api-key", ""),
             key => key,
@@ -37,7 +37,7 @@ impl Form {
     /// # Errors
     ///
     /// Returns an error if the key contains characters that are not allowed in a header.
-    pub fn with(&self, key: &str) -> Result<Option<Credential>, &'static str> {
+    pub fn credential(&self, key: &str) -> Result<Option<Credential>, &'static str> {
         if key.is_empty() {
             return Ok(None);
         }
@@ -58,7 +58,7 @@ pub struct Credential {
 }
 
 impl Credential {
-    pub(crate) fn put(&self, headers: &mut HeaderMap) {
+    pub(crate) fn add_header(&self, headers: &mut HeaderMap) {
         headers.insert(self.name.clone(), self.value.clone());
     }
 
@@ -84,7 +84,7 @@ pub struct PreviousCredential {
 
 /// The API keys that are in effect for a target.
 #[derive(Clone, Debug, Default)]
-pub struct InForce {
+pub struct ActiveKeys {
     /// The current key, or `None` if the target needs no key.
     pub credential: Option<Credential>,
     /// The previous key, while it is still available as a fallback.
@@ -95,38 +95,38 @@ pub struct InForce {
 #[derive(Debug)]
 pub struct Credentials {
     /// The header format in which the target expects a key.
-    pub form: Form,
+    pub form: KeyHeaderFormat,
     /// The key from the configuration.
     pub configured: Option<Credential>,
     /// The keys in effect. The lock is written only on rotation, and readers hold it just long enough to increment two
     /// reference counts.
-    in_force: RwLock<InForce>,
+    in_force: RwLock<ActiveKeys>,
     logged_us: AtomicU64,
     /// The wall-clock time until which requests try the previous key first.
     previous_first_until_us: AtomicU64,
 }
 
 impl Credentials {
-    pub(crate) fn new(form: Form, configured: Option<Credential>) -> Self {
-        let in_force = InForce { credential: configured.clone(), before: None };
+    pub(crate) fn new(form: KeyHeaderFormat, configured: Option<Credential>) -> Self {
+        let in_force = ActiveKeys { credential: configured.clone(), before: None };
         let logged_us = AtomicU64::new(0);
         let previous_first_until_us = AtomicU64::new(0);
         Self { form, configured, in_force: RwLock::new(in_force), logged_us, previous_first_until_us }
     }
 
     /// Returns the keys that are currently in effect.
-    pub fn in_force(&self) -> InForce {
+    pub fn active(&self) -> ActiveKeys {
         self.in_force.read().clone()
     }
 
     /// Replaces the keys for future requests.
-    pub fn set(&self, in_force: InForce) {
+    pub fn set(&self, in_force: ActiveKeys) {
         *self.in_force.write() = in_force;
     }
 
     /// Returns the key to try first and the key to retry with if the provider rejects the first.
-    pub(crate) fn in_order(&self) -> (Option<Credential>, Option<Credential>) {
-        let InForce { credential, before } = self.in_force();
+    pub(crate) fn primary_and_fallback(&self) -> (Option<Credential>, Option<Credential>) {
+        let ActiveKeys { credential, before } = self.active();
         let Some(before) = before else { return (credential, None) };
         match base::clock::wall_us() {
             now_us if now_us >= before.until_us => (credential, None),
@@ -141,14 +141,14 @@ impl Credentials {
     ///
     /// If the fallback came too late for the request's admission (`was_late`), later requests try that key first.
     /// Otherwise they would be late too.
-    pub(crate) fn note_second(&self, target: &str, second: &Credential, was_late: bool) {
-        let is_previous = self.in_force().before.is_some_and(|before| before.credential == *second);
+    pub(crate) fn record_fallback(&self, target: &str, second: &Credential, was_late: bool) {
+        let is_previous = self.active().before.is_some_and(|before| before.credential == *second);
         let now_us = base::clock::wall_us();
         if is_previous {
             self.log_previous(target, now_us);
         }
         if was_late {
-            let until_us = if is_previous { now_us + PREVIOUS_FIRST_US } else { 0 };
+            let until_us = if is_previous { now_us + PREFER_PREVIOUS_US } else { 0 };
             self.previous_first_until_us.store(until_us, Ordering::Relaxed);
         }
     }
@@ -156,7 +156,7 @@ impl Credentials {
     /// Logs that the provider rejects the new key and that the previous key is in use.
     fn log_previous(&self, target: &str, now_us: u64) {
         let logged_us = self.logged_us.load(Ordering::Relaxed);
-        let is_due = logged_us == 0 || now_us >= logged_us.saturating_add(LOG_EVERY_US);
+        let is_due = logged_us == 0 || now_us >= logged_us.saturating_add(LOG_INTERVAL_US);
         let is_first =
             || self.logged_us.compare_exchange(logged_us, now_us, Ordering::Relaxed, Ordering::Relaxed).is_ok();
         if is_due && is_first() {
@@ -174,9 +174,9 @@ impl Credentials {
 /// # Errors
 ///
 /// Returns an error if the secret cannot be read or is not a valid header value.
-pub(crate) fn configured(form: &Form, key: &Secret) -> Result<Option<Credential>, String> {
+pub(crate) fn resolve_key(form: &KeyHeaderFormat, key: &Secret) -> Result<Option<Credential>, String> {
     let key = key.reveal().map_err(|cause| format!("api_key: {cause}"))?;
-    form.with(&key).map_err(|problem| format!("api_key: {problem}"))
+    form.credential(&key).map_err(|problem| format!("api_key: {problem}"))
 }
 
 #[cfg(test)]
@@ -191,15 +191,16 @@ mod tests {
             (Dialect::Anthropic, false, "x-api-key", "sk-hunter2"),
             (Dialect::Gemini, false, "x-goog-api-key", "sk-hunter2"),
         ] {
-            let credential = Form::of(dialect, is_azures).with("sk-hunter2").unwrap().unwrap();
+            let credential =
+                KeyHeaderFormat::for_dialect(dialect, is_azures).credential("sk-hunter2").unwrap().unwrap();
             let mut headers = HeaderMap::new();
-            credential.put(&mut headers);
+            credential.add_header(&mut headers);
             assert_eq!((&headers[name], credential.key()), (&HeaderValue::from_static(value), &b"sk-hunter2"[..]));
-            let credentials = Credentials::new(Form::of(dialect, is_azures), Some(credential));
+            let credentials = Credentials::new(KeyHeaderFormat::for_dialect(dialect, is_azures), Some(credential));
             assert!(!format!("{credentials:?} {headers:?}").contains("hunter2"));
         }
-        let form = Form::of(Dialect::Openai, false);
-        assert_eq!(form.with(""), Ok(None));
-        assert!(form.with("a\nb").is_err());
+        let form = KeyHeaderFormat::for_dialect(Dialect::Openai, false);
+        assert_eq!(form.credential(""), Ok(None));
+        assert!(form.credential("a\nb").is_err());
     }
 }

@@ -33,7 +33,7 @@ impl Cause {
     ];
 
     /// Classifies a request that failed without a response.
-    pub(crate) fn of(failure: &CallFailure) -> Self {
+    pub(crate) fn from_failure(failure: &CallFailure) -> Self {
         let causes = || failure.causes();
         let io = causes().filter_map(|cause| cause.downcast_ref::<std::io::Error>()).map(std::io::Error::kind);
         let says = |word: &str| causes().any(|cause| cause.to_string().to_lowercase().contains(word));
@@ -49,7 +49,7 @@ impl Cause {
 
 /// The evidence that an upstream did not process a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unprocessed {
+pub enum UnprocessedReason {
     /// The upstream sent GOAWAY with a lower last stream ID, or closed the connection before the request was written.
     ConnectionClosing,
     /// The upstream reset the stream with `REFUSED_STREAM`.
@@ -62,7 +62,7 @@ pub(crate) enum FailureKind {
     /// No connection could be opened, so nothing was sent.
     Connect,
     /// The upstream provably did not process the request.
-    Unprocessed(Unprocessed),
+    Unprocessed(UnprocessedReason),
     /// An idle connection was closed within a round trip of the request. The close most likely crossed the request on
     /// the wire.
     IdleClose,
@@ -72,7 +72,7 @@ pub(crate) enum FailureKind {
 
 /// The failure of an upstream request that got no response.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{}", self.root())]
+#[error("{}", self.root_cause())]
 pub struct CallFailure {
     pub(crate) kind: FailureKind,
     /// Whether another request on the same connection has already counted this failure toward the circuit breaker.
@@ -109,7 +109,7 @@ impl CallFailure {
     }
 
     /// Returns the message of the innermost cause. The message never contains a URL.
-    pub(crate) fn root(&self) -> String {
+    pub(crate) fn root_cause(&self) -> String {
         self.causes().last().map(ToString::to_string).unwrap_or_default()
     }
 }
@@ -121,42 +121,42 @@ impl From<reqwest::Error> for CallFailure {
 }
 
 /// The number of consecutive failures after which a target counts as persistently failing.
-const ONLY_FAILS_FROM: u64 = 5;
+const FAILING_THRESHOLD: u64 = 5;
 
 /// The failure statistics of one target.
 #[derive(Debug, Default)]
-pub struct Faults {
+pub struct FailureStats {
     counts: [AtomicU64; Cause::ALL.len()],
     last: Mutex<Option<String>>,
     /// The number of failures since the last success.
     in_a_row: AtomicU64,
 }
 
-impl Faults {
-    pub(crate) fn note(&self, cause: Cause, said: String) {
+impl FailureStats {
+    pub(crate) fn record_failure(&self, cause: Cause, said: String) {
         self.counts[cause as usize].fetch_add(1, Ordering::Relaxed);
         self.in_a_row.fetch_add(1, Ordering::Relaxed);
         *self.last.lock() = Some(said);
     }
 
-    pub(crate) fn went_well(&self) {
+    pub(crate) fn record_success(&self) {
         self.in_a_row.store(0, Ordering::Relaxed);
     }
 
     /// Returns whether all recent requests have failed. With circuit breakers disabled, this is the only sign of a
     /// failing target.
-    pub fn only_fails(&self) -> bool {
-        self.in_a_row.load(Ordering::Relaxed) >= ONLY_FAILS_FROM
+    pub fn is_always_failing(&self) -> bool {
+        self.in_a_row.load(Ordering::Relaxed) >= FAILING_THRESHOLD
     }
 
     /// Returns the name and count of each failure cause.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         Cause::ALL.into_iter().map(|(cause, name)| (name, self.counts[cause as usize].load(Ordering::Relaxed)))
     }
 
     /// Returns the message of the last failure. Returns `None` if a request has succeeded since, because a resolved
     /// failure does not explain current problems.
-    pub fn last(&self) -> Option<String> {
+    pub fn last_message(&self) -> Option<String> {
         if self.in_a_row.load(Ordering::Relaxed) == 0 {
             return None;
         }
@@ -170,10 +170,10 @@ mod tests {
 
     #[test]
     fn a_resolved_fault_does_not_explain_current_failures() {
-        let faults = Faults::default();
-        faults.note(Cause::Status, "HTTP status 503".to_owned());
-        assert_eq!(faults.last().as_deref(), Some("HTTP status 503"));
-        faults.went_well();
-        assert_eq!(faults.last(), None);
+        let faults = FailureStats::default();
+        faults.record_failure(Cause::Status, "HTTP status 503".to_owned());
+        assert_eq!(faults.last_message().as_deref(), Some("HTTP status 503"));
+        faults.record_success();
+        assert_eq!(faults.last_message(), None);
     }
 }

@@ -11,35 +11,35 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The number of distinct callers that must receive a 403 before the key is considered at fault.
-const CALLERS: usize = 3;
+const CALLER_THRESHOLD: usize = 3;
 
 /// The window in which those callers must receive a 403.
-const WITHIN: Duration = Duration::from_secs(60);
+const DETECTION_WINDOW: Duration = Duration::from_secs(60);
 
 /// The callers that a target has rejected with 403 since its last successful response.
 #[derive(Debug, Default)]
-pub struct RefusedCallers {
+pub struct ForbiddenCallers {
     /// The caller IDs, each with the time of its latest 403. The list never has more than `CALLERS` entries.
     callers: Mutex<Vec<([u8; 16], Instant)>>,
     /// The length of `callers`, which lets a successful request skip the lock.
     count: AtomicUsize,
 }
 
-impl RefusedCallers {
+impl ForbiddenCallers {
     /// Records a 403 for `caller`. Returns whether the gateway's key is considered at fault.
-    pub(crate) fn note(&self, caller: [u8; 16], now: Instant) -> bool {
+    pub(crate) fn record(&self, caller: [u8; 16], now: Instant) -> bool {
         let mut callers = self.callers.lock();
-        if callers.len() < CALLERS {
-            callers.retain(|(other, at)| *other != caller && now < *at + WITHIN);
+        if callers.len() < CALLER_THRESHOLD {
+            callers.retain(|(other, at)| *other != caller && now < *at + DETECTION_WINDOW);
             callers.push((caller, now));
             self.count.store(callers.len(), Ordering::Release);
         }
-        callers.len() == CALLERS
+        callers.len() == CALLER_THRESHOLD
     }
 
     /// Returns whether the gateway's key is considered at fault. This stays true until a request succeeds.
-    pub fn is_the_keys(&self) -> bool {
-        self.count.load(Ordering::Acquire) == CALLERS
+    pub fn is_key_at_fault(&self) -> bool {
+        self.count.load(Ordering::Acquire) == CALLER_THRESHOLD
     }
 
     /// Resets the state after a successful request or a key change.
@@ -59,11 +59,11 @@ mod tests {
     fn the_key_is_at_fault_when_three_callers_get_403_in_a_minute_and_none_succeeds() {
         let start = Instant::now();
         let told = |heard: &[(u8, u64)]| {
-            let forbidden = RefusedCallers::default();
+            let forbidden = ForbiddenCallers::default();
             let note =
-                |&(caller, after_s): &(u8, u64)| forbidden.note([caller; 16], start + Duration::from_secs(after_s));
+                |&(caller, after_s): &(u8, u64)| forbidden.record([caller; 16], start + Duration::from_secs(after_s));
             let told: Vec<bool> = heard.iter().map(note).collect();
-            assert_eq!(told.last(), Some(&forbidden.is_the_keys()));
+            assert_eq!(told.last(), Some(&forbidden.is_key_at_fault()));
             told
         };
         assert_eq!(told(&[(1, 0), (2, 1), (3, 59)]), [false, false, true]);
@@ -74,12 +74,12 @@ mod tests {
 
     #[test]
     fn any_success_resets_the_count() {
-        let forbidden = RefusedCallers::default();
+        let forbidden = ForbiddenCallers::default();
         let now = Instant::now();
-        assert!(!forbidden.note([1; 16], now) && !forbidden.note([2; 16], now));
+        assert!(!forbidden.record([1; 16], now) && !forbidden.record([2; 16], now));
         forbidden.clear();
-        assert!(!forbidden.note([3; 16], now) && !forbidden.note([1; 16], now) && forbidden.note([2; 16], now));
+        assert!(!forbidden.record([3; 16], now) && !forbidden.record([1; 16], now) && forbidden.record([2; 16], now));
         forbidden.clear();
-        assert!(!forbidden.is_the_keys());
+        assert!(!forbidden.is_key_at_fault());
     }
 }

@@ -6,10 +6,10 @@
 //! Schindelhauer, Schomaker, "Weighted distributed hash tables", SPAA 2005.
 
 /// Returns the index of the home target among `(name, weight)` pairs, or `None` if no target has a positive weight.
-pub(super) fn of<'a>(conversation: u64, targets: impl Iterator<Item = (&'a str, u32)>) -> Option<usize> {
+pub(super) fn choose<'a>(conversation: u64, targets: impl Iterator<Item = (&'a str, u32)>) -> Option<usize> {
     let scores = targets.enumerate().filter(|&(_, (_, weight))| weight > 0).map(|(number, (name, weight))| {
         // Map the hash to a uniform number in (0, 1), then to an exponentially distributed score scaled by the weight.
-        let drawn = ((spread(conversation, name) >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
+        let drawn = ((stable_hash(conversation, name) >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
         (number, -drawn.ln() / f64::from(weight))
     });
     scores.min_by(|(_, one), (_, other)| one.total_cmp(other)).map(|(number, _)| number)
@@ -19,7 +19,7 @@ pub(super) fn of<'a>(conversation: u64, targets: impl Iterator<Item = (&'a str, 
 ///
 /// This is FNV-1a (draft-eastlake-fnv) with the `SplitMix64` finalizer, because FNV's high bits barely change between
 /// inputs that differ only at the end.
-fn spread(conversation: u64, name: &str) -> u64 {
+fn stable_hash(conversation: u64, name: &str) -> u64 {
     let bytes = name.bytes().chain(conversation.to_le_bytes());
     let mut hash =
         bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     fn homes(targets: &[(&str, u32)]) -> Vec<Option<usize>> {
-        (0..10_000).map(|conversation| of(conversation, targets.iter().copied())).collect()
+        (0..10_000).map(|conversation| choose(conversation, targets.iter().copied())).collect()
     }
 
     #[test]
@@ -44,6 +44,6 @@ mod tests {
         assert_eq!((at(&all, 2), at(&all, 0) + at(&all, 1)), (0, 10_000));
         let more = homes(&[("a", 3), ("b", 1), ("d", 4)]);
         assert!(all.iter().zip(&more).all(|(before, now)| before == now || *now == Some(2)));
-        assert_eq!(of(7, [].into_iter()), None);
+        assert_eq!(choose(7, [].into_iter()), None);
     }
 }

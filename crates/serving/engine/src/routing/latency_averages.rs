@@ -1,27 +1,27 @@
 //! Moving averages of one target's time to first token: current, recent and long-term. This module does no I/O and
 //! reads no clock.
 
-use super::stall_detection::Patience;
+use super::stall_detection::StallThresholds;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The number of requests over which the current and the recent average are taken.
-const NOW_CALLS: f64 = 3.0;
-const LATELY_CALLS: f64 = 8.0;
+const CURRENT_SAMPLES: f64 = 3.0;
+const RECENT_SAMPLES: f64 = 8.0;
 
 /// The minimum number of requests in the long-term average, and the time in seconds that it spans after that.
 ///
 /// The span does not depend on the request rate, so a provider that has slowed down still counts as slow after clients
 /// have been waiting for a while.
-const USUAL_CALLS: f64 = 20.0;
-const USUAL_OVER_S: f64 = 3_600.0;
+const BASELINE_SAMPLES: f64 = 20.0;
+const BASELINE_WINDOW_S: f64 = 3_600.0;
 
 /// The time without a response after which the current average is discarded.
-const NOW_LASTS: Duration = Duration::from_secs(20);
+const CURRENT_AVERAGE_TTL: Duration = Duration::from_secs(20);
 
 /// The moving averages of one target's time to first token, in seconds.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct AnswerTimes {
+pub(super) struct LatencyAverages {
     calls: f64,
     now_s: f64,
     lately_s: f64,
@@ -30,18 +30,21 @@ pub(super) struct AnswerTimes {
     at: Option<Instant>,
 }
 
-impl AnswerTimes {
+impl LatencyAverages {
     /// Records a response that started after `wait`.
-    pub(super) fn note(&mut self, wait: Duration, now: Instant) {
+    pub(super) fn record(&mut self, wait: Duration, now: Instant) {
         let seconds = wait.as_secs_f64();
         let pause = self.at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
         self.calls += 1.0;
         let mean_of = |most: f64| 1.0 / most.min(self.calls);
-        let is_learning = self.calls <= USUAL_CALLS;
-        let usual =
-            if is_learning { 1.0 / self.calls } else { (pause.as_secs_f64() / USUAL_OVER_S).min(1.0 / USUAL_CALLS) };
-        let latest = if pause > NOW_LASTS { 1.0 } else { mean_of(NOW_CALLS) };
-        let lately = mean_of(LATELY_CALLS);
+        let is_learning = self.calls <= BASELINE_SAMPLES;
+        let usual = if is_learning {
+            1.0 / self.calls
+        } else {
+            (pause.as_secs_f64() / BASELINE_WINDOW_S).min(1.0 / BASELINE_SAMPLES)
+        };
+        let latest = if pause > CURRENT_AVERAGE_TTL { 1.0 } else { mean_of(CURRENT_SAMPLES) };
+        let lately = mean_of(RECENT_SAMPLES);
         self.now_s += (seconds - self.now_s) * latest;
         self.lately_s += (seconds - self.lately_s) * lately;
         self.usual_s += (seconds - self.usual_s) * usual;
@@ -52,18 +55,18 @@ impl AnswerTimes {
     ///
     /// `is_idle` means that no request is waiting at the target. In that case the long-term average caps the estimate,
     /// because a queue that has drained does not delay the next request.
-    pub(super) fn expected(&self, is_idle: bool, now: Instant) -> Option<Duration> {
-        self.at.filter(|at| now.saturating_duration_since(*at) <= NOW_LASTS)?;
+    pub(super) fn expected_wait(&self, is_idle: bool, now: Instant) -> Option<Duration> {
+        self.at.filter(|at| now.saturating_duration_since(*at) <= CURRENT_AVERAGE_TTL)?;
         Some(Duration::from_secs_f64(if is_idle { self.now_s.min(self.usual_s) } else { self.now_s }))
     }
 
     /// Returns the long-term average, or `None` before the first response.
-    pub(super) fn usual(&self) -> Option<Duration> {
+    pub(super) fn baseline(&self) -> Option<Duration> {
         self.at.map(|_| Duration::from_secs_f64(self.usual_s))
     }
 
     /// Returns the recent and long-term averages if the recent average is much higher.
-    pub(super) fn slowness(&self) -> Option<[Duration; 2]> {
+    pub(super) fn slowdown(&self) -> Option<[Duration; 2]> {
         let is_slow = self.lately_s >= 1.0 && self.lately_s >= 4.0 * self.usual_s;
         is_slow.then(|| [self.lately_s, self.usual_s].map(Duration::from_secs_f64))
     }
@@ -72,16 +75,16 @@ impl AnswerTimes {
     ///
     /// The threshold is at least `least`, however fast the target usually is. It is higher before the first response,
     /// because reasoning models are slow.
-    pub(super) fn patience(&self, least: Duration) -> Patience {
+    pub(super) fn stall_thresholds(&self, least: Duration) -> StallThresholds {
         let least = if self.at.is_some() { least } else { least * 3 };
-        let usual = self.usual().unwrap_or_default();
-        Patience { silence: least.max(usual * 2), together: (least * 6).max(usual * 12) }
+        let usual = self.baseline().unwrap_or_default();
+        StallThresholds { silence: least.max(usual * 2), together: (least * 6).max(usual * 12) }
     }
 
     /// Returns the timeout for a request that probes whether the target has recovered. `least` is the same as for
     /// `patience`.
-    pub(super) fn trial(&self, least: Duration) -> Duration {
-        self.usual().map_or(least * 3, |usual| (least / 3).max(usual * 4))
+    pub(super) fn trial_timeout(&self, least: Duration) -> Duration {
+        self.baseline().map_or(least * 3, |usual| (least / 3).max(usual * 4))
     }
 }
 
@@ -93,36 +96,36 @@ mod tests {
     const LEAST: Duration = Duration::from_secs(15);
 
     /// Records `count` responses that each take `wait_ms`, at a rate of `per_s` per second.
-    fn answers(times: &mut AnswerTimes, now: &mut Instant, (count, wait_ms, per_s): (u32, u32, u32)) {
+    fn answers(times: &mut LatencyAverages, now: &mut Instant, (count, wait_ms, per_s): (u32, u32, u32)) {
         for _ in 0..count {
             *now += Duration::from_secs(1) / per_s;
-            times.note(MS * wait_ms, *now);
+            times.record(MS * wait_ms, *now);
         }
     }
 
     #[test]
     fn a_slowed_target_counts_as_slow_for_minutes_and_as_normal_within_hours() {
-        let mut times = AnswerTimes::default();
+        let mut times = LatencyAverages::default();
         let mut now = Instant::now();
         answers(&mut times, &mut now, (100, 200, 10));
-        assert_eq!(times.slowness(), None);
+        assert_eq!(times.slowdown(), None);
         for (count, is_slow) in [(8, true), (600, true), (4 * 3_600, false)] {
             answers(&mut times, &mut now, (count, 5_000, 4));
-            assert_eq!(times.slowness().is_some(), is_slow, "after {count} more: {times:?}");
+            assert_eq!(times.slowdown().is_some(), is_slow, "after {count} more: {times:?}");
         }
     }
 
     #[test]
     fn the_expected_time_adapts_within_three_calls_and_expires_soon() {
-        let mut times = AnswerTimes::default();
+        let mut times = LatencyAverages::default();
         let mut now = Instant::now();
-        assert_eq!(times.expected(false, now), None);
+        assert_eq!(times.expected_wait(false, now), None);
         answers(&mut times, &mut now, (50, 100, 10));
         answers(&mut times, &mut now, (4, 9_000, 1));
-        let expected = |is_idle| times.expected(is_idle, now).unwrap();
+        let expected = |is_idle| times.expected_wait(is_idle, now).unwrap();
         assert!(expected(false) > Duration::from_secs(6), "{times:?}");
         assert!(expected(true) < Duration::from_secs(1), "no requests are queued there now: {times:?}");
-        assert_eq!(times.expected(false, now + Duration::from_secs(21)), None);
+        assert_eq!(times.expected_wait(false, now + Duration::from_secs(21)), None);
     }
 
     #[test]
@@ -130,14 +133,14 @@ mod tests {
         for (wait_ms, expected) in
             [(30, [15, 90, 5]), (5_000, [15, 90, 20]), (10_000, [20, 120, 40]), (60_000, [120, 720, 240])]
         {
-            let mut times = AnswerTimes::default();
+            let mut times = LatencyAverages::default();
             let mut now = Instant::now();
             answers(&mut times, &mut now, (20, wait_ms, 1));
             let seconds = |span: Duration| span.as_secs_f64().round() as u64;
-            let Patience { silence, together } = times.patience(LEAST);
-            assert_eq!([silence, together, times.trial(LEAST)].map(seconds), expected, "{wait_ms} ms");
+            let StallThresholds { silence, together } = times.stall_thresholds(LEAST);
+            assert_eq!([silence, together, times.trial_timeout(LEAST)].map(seconds), expected, "{wait_ms} ms");
         }
-        let unknown = AnswerTimes::default();
-        assert_eq!((unknown.patience(LEAST).silence, unknown.trial(LEAST)), (3 * LEAST, 3 * LEAST));
+        let unknown = LatencyAverages::default();
+        assert_eq!((unknown.stall_thresholds(LEAST).silence, unknown.trial_timeout(LEAST)), (3 * LEAST, 3 * LEAST));
     }
 }

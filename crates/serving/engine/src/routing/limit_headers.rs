@@ -14,12 +14,12 @@
 //! - Together, "Rate limits": bare names, per second.
 //! - `OpenRouter`, "Limits": bare names, with a timestamp in milliseconds.
 
-use crate::server_time::{seconds, server_now, us_of};
+use crate::server_time::{seconds, server_now, unix_micros};
 use http::header::HeaderMap;
 use std::time::Duration;
 
 /// The number of limit types: requests, total tokens, input tokens and output tokens.
-pub(super) const KINDS: usize = 4;
+pub(super) const LIMIT_KINDS: usize = 4;
 
 /// The window lengths that can be inferred for a limit, in seconds.
 const WINDOWS_S: [u64; 4] = [60, 300, 3_600, 86_400];
@@ -30,7 +30,7 @@ const NAMED_WINDOWS: [(&str, u64); 6] =
 
 /// One rate limit as reported by a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SaidLimit {
+pub(super) struct ProviderLimit {
     /// The remaining units, out of a total of `most`.
     pub(super) units: u64,
     pub(super) most: Option<u64>,
@@ -42,7 +42,7 @@ pub(super) struct SaidLimit {
 
 /// The raw header values of one limit.
 #[derive(Clone, Copy, Debug, Default)]
-struct Said<'a> {
+struct RawLimit<'a> {
     most: Option<u64>,
     units: Option<u64>,
     reset: Option<&'a str>,
@@ -52,7 +52,7 @@ struct Said<'a> {
 
 /// A parsed header name, which identifies a limit and the attribute that the header reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Name<'a> {
+struct LimitHeaderName<'a> {
     kind: usize,
     /// The window in seconds, if the name specifies one.
     window_s: Option<u64>,
@@ -62,22 +62,22 @@ struct Name<'a> {
 }
 
 /// Returns whether `name` is a rate limit header.
-pub(super) fn is_of_limits(name: &str) -> bool {
+pub(super) fn is_limit_header(name: &str) -> bool {
     ["x-ratelimit-", "x-tokenlimit-", "anthropic-ratelimit-"].iter().any(|start| name.starts_with(start))
 }
 
-fn named(name: &str) -> Option<Name<'_>> {
+fn parse_name(name: &str) -> Option<LimitHeaderName<'_>> {
     if let Some(rest) = name.strip_prefix("anthropic-ratelimit-") {
         let (kind, what) = rest.rsplit_once('-')?;
         let kind = ["requests", "tokens", "input-tokens", "output-tokens"].iter().position(|known| *known == kind)?;
-        return Some(Name { kind, window_s: Some(60), is_bare: false, what });
+        return Some(LimitHeaderName { kind, window_s: Some(60), is_bare: false, what });
     }
     if let Some(what) = name.strip_prefix("x-tokenlimit-") {
-        return Some(Name { kind: 1, window_s: None, is_bare: true, what });
+        return Some(LimitHeaderName { kind: 1, window_s: None, is_bare: true, what });
     }
     let rest = name.strip_prefix("x-ratelimit-")?;
     let Some((what, kind)) = rest.split_once('-') else {
-        return Some(Name { kind: 0, window_s: None, is_bare: true, what: rest });
+        return Some(LimitHeaderName { kind: 0, window_s: None, is_bare: true, what: rest });
     };
     let window = NAMED_WINDOWS.iter().find_map(|(end, window_s)| Some((kind.strip_suffix(end)?, *window_s)));
     let (kind, window_s) = window.map_or((kind, None), |(kind, window_s)| (kind, Some(window_s)));
@@ -86,20 +86,22 @@ fn named(name: &str) -> Option<Name<'_>> {
         "tokens" => 1,
         _ => return None,
     };
-    Some(Name { kind, window_s, is_bare: false, what })
+    Some(LimitHeaderName { kind, window_s, is_bare: false, what })
 }
 
 /// Returns the reported limit of each type.
 ///
 /// If a type has several windows, the window with the fewest remaining units is used, because it rejects requests
 /// first. `wall_us` is the local time, which is used if the response does not report the provider's time.
-pub(super) fn limits(headers: &HeaderMap, wall_us: u64) -> [Option<SaidLimit>; KINDS] {
-    let mut found: Vec<(Name<'_>, Said<'_>)> = Vec::new();
-    for (name, value) in headers.iter().filter(|(name, _)| is_of_limits(name.as_str())) {
-        let (Some(name), Ok(text)) = (named(name.as_str()), value.to_str()) else { continue };
-        let is_same = |(other, _): &(Name<'_>, Said<'_>)| (other.kind, other.window_s) == (name.kind, name.window_s);
+pub(super) fn parse_limits(headers: &HeaderMap, wall_us: u64) -> [Option<ProviderLimit>; LIMIT_KINDS] {
+    let mut found: Vec<(LimitHeaderName<'_>, RawLimit<'_>)> = Vec::new();
+    for (name, value) in headers.iter().filter(|(name, _)| is_limit_header(name.as_str())) {
+        let (Some(name), Ok(text)) = (parse_name(name.as_str()), value.to_str()) else { continue };
+        let is_same = |(other, _): &(LimitHeaderName<'_>, RawLimit<'_>)| {
+            (other.kind, other.window_s) == (name.kind, name.window_s)
+        };
         let at = found.iter().position(is_same).unwrap_or_else(|| {
-            found.push((name, Said::default()));
+            found.push((name, RawLimit::default()));
             found.len() - 1
         });
         let text = text.trim();
@@ -113,9 +115,9 @@ pub(super) fn limits(headers: &HeaderMap, wall_us: u64) -> [Option<SaidLimit>; K
         }
     }
     let now_us = server_now(headers, wall_us);
-    let mut limits = [None::<SaidLimit>; KINDS];
+    let mut limits = [None::<ProviderLimit>; LIMIT_KINDS];
     for (name, said) in found {
-        let Some(limit) = limit(name, said, now_us) else { continue };
+        let Some(limit) = parse_limit(name, said, now_us) else { continue };
         let known = &mut limits[name.kind];
         if known.is_none_or(|known| (limit.units, limit.window_s) < (known.units, known.window_s)) {
             *known = Some(limit);
@@ -124,7 +126,7 @@ pub(super) fn limits(headers: &HeaderMap, wall_us: u64) -> [Option<SaidLimit>; K
     limits
 }
 
-fn limit(name: Name<'_>, said: Said<'_>, now_us: u64) -> Option<SaidLimit> {
+fn parse_limit(name: LimitHeaderName<'_>, said: RawLimit<'_>, now_us: u64) -> Option<ProviderLimit> {
     let units = said.units?;
     let most = said.most;
     // Mistral reports limits of zero for an account that is not set up yet. Its error responses are more informative.
@@ -134,20 +136,20 @@ fn limit(name: Name<'_>, said: Said<'_>, now_us: u64) -> Option<SaidLimit> {
     let used = most.map_or(1.0, |most| most.saturating_sub(units) as f64 / most as f64);
     let window_s = name.window_s.or(said.renewal_s);
     let (full_in, is_moment) = match said.reset {
-        Some(text) => reset(text, now_us, name.window_s.is_some() || name.is_bare)?,
+        Some(text) => parse_reset(text, now_us, name.window_s.is_some() || name.is_bare)?,
         // Without a reset time, assume that the limit refills evenly, as it does at all other providers.
         None => (Duration::from_secs(window_s.or(name.is_bare.then_some(1))?).mul_f64(used), false),
     };
     let by_second = (name.is_bare && !is_moment).then_some(1);
-    let window_s = window_s.or(by_second).unwrap_or_else(|| window_of(full_in, used));
-    Some(SaidLimit { units, most, full_in, window_s })
+    let window_s = window_s.or(by_second).unwrap_or_else(|| infer_window(full_in, used));
+    Some(ProviderLimit { units, most, full_in, window_s })
 }
 
 /// Infers a limit's window in seconds, given that the fraction `used` refills in `full_in`.
 ///
 /// Most windows are one minute. A longer window is inferred only if the refill is slower by more than the one second to
 /// which some providers round.
-fn window_of(full_in: Duration, used: f64) -> u64 {
+fn infer_window(full_in: Duration, used: f64) -> u64 {
     if used <= 0.0 {
         return WINDOWS_S[0];
     }
@@ -158,20 +160,20 @@ fn window_of(full_in: Duration, used: f64) -> u64 {
 /// Parses a reset header. Returns the time until the limit is full, and whether the value was a timestamp.
 ///
 /// A plain integer duration is in milliseconds, unless `in_seconds` is set.
-fn reset(text: &str, now_us: u64, in_seconds: bool) -> Option<(Duration, bool)> {
+fn parse_reset(text: &str, now_us: u64, in_seconds: bool) -> Option<(Duration, bool)> {
     let until = |at_us: u64| (Duration::from_micros(at_us.saturating_sub(now_us)), true);
     match text.parse::<u64>() {
         Ok(millis) if millis >= 1_000_000_000_000 => Some(until(millis.saturating_mul(1_000))),
         Ok(seconds) if seconds >= 1_000_000_000 => Some(until(seconds * 1_000_000)),
         Ok(seconds) if in_seconds => Some((Duration::from_secs(seconds), false)),
         Ok(millis) => Some((Duration::from_millis(millis), false)),
-        Err(_) if text.contains('T') => Some(until(us_of(text.parse().ok()?)?)),
-        Err(_) => Some((span(text)?, false)),
+        Err(_) if text.contains('T') => Some(until(unix_micros(text.parse().ok()?)?)),
+        Err(_) => Some((parse_duration(text)?, false)),
     }
 }
 
 /// Parses a duration in OpenAI's format: `12ms`, `1s`, `6m0s`, `1h0m5.5s`, or a plain number of seconds.
-fn span(text: &str) -> Option<Duration> {
+fn parse_duration(text: &str) -> Option<Duration> {
     let mut total = 0.0;
     let mut rest = text;
     while !rest.is_empty() {
@@ -202,10 +204,10 @@ mod tests {
     #[test]
     fn durations_are_parsed_in_upstream_formats() {
         for (text, millis) in [("12ms", Some(12)), ("1s", Some(1_000)), ("6m0s", Some(360_000)), ("0.5", Some(500))] {
-            assert_eq!(span(text), millis.map(Duration::from_millis), "{text}");
+            assert_eq!(parse_duration(text), millis.map(Duration::from_millis), "{text}");
         }
         for text in ["", "s", "1x", "-1s", "1e999s", "..", "1.2.3s"] {
-            assert_eq!(span(text), None, "{text}");
+            assert_eq!(parse_duration(text), None, "{text}");
         }
     }
 
@@ -337,8 +339,8 @@ mod tests {
                 pairs.map(|&(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))).collect();
             // Clock skew on the node must not affect the result.
             for skew_s in [0, 3, 4_000] {
-                let limits = limits(&headers, DATE_US - skew_s * 1_000_000);
-                let found: Vec<_> = (0..KINDS)
+                let limits = parse_limits(&headers, DATE_US - skew_s * 1_000_000);
+                let found: Vec<_> = (0..LIMIT_KINDS)
                     .filter_map(|kind| {
                         let limit = limits[kind]?;
                         Some((kind, limit.units, limit.window_s, limit.full_in.as_millis() as u64))

@@ -23,15 +23,15 @@ impl CallEnd {
 
 /// The outcome counters of one target.
 #[derive(Debug, Default)]
-pub struct Calls([AtomicU64; CallEnd::ALL.len()]);
+pub struct OutcomeCounters([AtomicU64; CallEnd::ALL.len()]);
 
-impl Calls {
+impl OutcomeCounters {
     pub fn count(&self, end: CallEnd) {
         self.0[end as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the name and count of each outcome.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         CallEnd::ALL.into_iter().map(|(end, name)| (name, self.0[end as usize].load(Ordering::Relaxed)))
     }
 }

@@ -1,8 +1,8 @@
 //! Paces requests to an upstream by the rate limits that it reports, and tracks how long this node must back off.
 //!
-//! The reported limits are also sent to the ledger ([`said`]), so that all nodes respect them.
+//! The reported limits are also sent to the ledger ([`provider_report`]), so that all nodes respect them.
 
-use super::limit_headers::{self, KINDS, SaidLimit};
+use super::limit_headers::{self, LIMIT_KINDS, ProviderLimit};
 use crate::server_time::retry_after;
 use http::header::HeaderMap;
 use ledger::entry::ProviderReport;
@@ -13,22 +13,22 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The maximum backoff. After this time, one request tests whether the upstream is still limiting.
-const REST_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The ledger enforces a provider's limit reduced by `1 / MARGIN`, because requests take varying times to reach the
 /// provider.
-const MARGIN: u64 = 50;
+const MARGIN_DIVISOR: u64 = 50;
 
 /// The backoff after a 429 that specifies no retry delay.
-const REST_UNSAID: Duration = Duration::from_secs(1);
+const DEFAULT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// For each limit type, whether a request consumes its token count or a single unit. Input and output tokens are not
 /// distinguished here.
-const TAKES_TOKENS: [bool; KINDS] = [false, true, false, false];
+const TAKES_TOKENS: [bool; LIMIT_KINDS] = [false, true, false, false];
 
 /// The rate limit state of one target.
 #[derive(Debug, Default)]
-pub struct Pace {
+pub struct Pacer {
     /// Whether the target has ever reported a limit. Most targets never do.
     is_known: AtomicBool,
     said: Mutex<ReportedLimit>,
@@ -39,7 +39,7 @@ struct ReportedLimit {
     rest_until: Option<Instant>,
     /// The time until which the provider is not called because its account is out of credit.
     without_credit_until: Option<Instant>,
-    limits: [Option<RemainingLimit>; KINDS],
+    limits: [Option<RemainingLimit>; LIMIT_KINDS],
 }
 
 /// The remaining capacity of a limit.
@@ -54,7 +54,7 @@ struct RemainingLimit {
 
 impl RemainingLimit {
     /// Returns the time at which `units` are available, assuming that the limit refills evenly until `full_at`.
-    fn there_at(&self, units: u64) -> Instant {
+    fn available_at(&self, units: u64) -> Instant {
         let Some(most) = self.most.filter(|&most| most > self.units) else { return self.full_at };
         let span = self.full_at.saturating_duration_since(self.since);
         let missing = units.saturating_sub(self.units);
@@ -65,7 +65,7 @@ impl RemainingLimit {
 
 /// The time for which a target should not be called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rest {
+pub struct PacingDelay {
     pub lasts: Duration,
     /// Whether the reported limits have no capacity for this request.
     ///
@@ -74,10 +74,10 @@ pub struct Rest {
     pub has_no_room: bool,
 }
 
-impl Pace {
+impl Pacer {
     /// Returns the time that a request of `tokens` should wait for the upstream to accept it, or `None` if it can be
     /// sent now.
-    pub fn rest(&self, tokens: u64, now: Instant) -> Option<Rest> {
+    pub fn delay(&self, tokens: u64, now: Instant) -> Option<PacingDelay> {
         if !self.is_known.load(Ordering::Acquire) {
             return None;
         }
@@ -87,30 +87,30 @@ impl Pace {
             let units = if takes_tokens { tokens } else { 1 };
             // A request that can never fit is sent anyway, so that the upstream rejects it.
             let fits = left.most.is_none_or(|most| units <= most);
-            (units > left.units && fits).then(|| left.there_at(units))
+            (units > left.units && fits).then(|| left.available_at(units))
         });
-        let lasts = |until: Instant| until.saturating_duration_since(now).min(REST_MAX);
+        let lasts = |until: Instant| until.saturating_duration_since(now).min(BACKOFF_MAX);
         let without_room = limits.max().map_or(Duration::ZERO, lasts);
         let refused = said.rest_until.map_or(Duration::ZERO, lasts);
-        let rest = Rest { lasts: without_room.max(refused), has_no_room: !without_room.is_zero() };
+        let rest = PacingDelay { lasts: without_room.max(refused), has_no_room: !without_room.is_zero() };
         (!rest.lasts.is_zero()).then_some(rest)
     }
 
     /// Records that the provider account is out of credit. Returns `true` if this was not already known.
-    pub(crate) fn note_without_credit(&self, now: Instant) -> bool {
-        let before = self.said.lock().without_credit_until.replace(now + REST_MAX);
+    pub(crate) fn mark_out_of_credit(&self, now: Instant) -> bool {
+        let before = self.said.lock().without_credit_until.replace(now + BACKOFF_MAX);
         self.is_known.store(true, Ordering::Release);
         before.is_none()
     }
 
     /// Returns whether the account was out of credit at the last request. The state expires after a minute, so that one
     /// request can check again.
-    pub fn is_without_credit(&self, now: Instant) -> bool {
-        self.is_known() && self.said.lock().without_credit_until.is_some_and(|until| now < until)
+    pub fn is_out_of_credit(&self, now: Instant) -> bool {
+        self.has_reported_limits() && self.said.lock().without_credit_until.is_some_and(|until| now < until)
     }
 
     /// Deducts a starting request of `tokens` from the remaining limits.
-    pub fn begin(&self, tokens: u64) {
+    pub fn consume(&self, tokens: u64) {
         if !self.is_known.load(Ordering::Acquire) {
             return;
         }
@@ -122,59 +122,59 @@ impl Pace {
     }
 
     /// Updates the state from a response's status and headers. `wall_us` is the wall-clock equivalent of `now`.
-    pub(crate) fn note_answer(&self, status: u16, headers: &HeaderMap, now: Instant, wall_us: u64) {
+    pub(crate) fn record_response(&self, status: u16, headers: &HeaderMap, now: Instant, wall_us: u64) {
         let refused = matches!(status, 429 | 503 | 529);
-        let names_limits = headers.keys().any(|name| limit_headers::is_of_limits(name.as_str()));
-        let unsaid = || (status == 429).then_some(REST_UNSAID);
+        let names_limits = headers.keys().any(|name| limit_headers::is_limit_header(name.as_str()));
+        let unsaid = || (status == 429).then_some(DEFAULT_BACKOFF);
         let rest = if refused { retry_after(headers, wall_us).or_else(unsaid) } else { None };
         if !names_limits && rest.is_none() {
-            if self.is_known() && status < 400 {
+            if self.has_reported_limits() && status < 400 {
                 self.said.lock().without_credit_until = None;
             }
             return;
         }
-        let limits = limit_headers::limits(headers, wall_us);
+        let limits = limit_headers::parse_limits(headers, wall_us);
         let mut said = self.said.lock();
-        for (left, SaidLimit { units, most, full_in, .. }) in
+        for (left, ProviderLimit { units, most, full_in, .. }) in
             said.limits.iter_mut().zip(limits).filter_map(|(left, said)| Some((left, said?)))
         {
-            *left = Some(RemainingLimit { units, full_at: now + full_in.min(REST_MAX), most, since: now });
+            *left = Some(RemainingLimit { units, full_at: now + full_in.min(BACKOFF_MAX), most, since: now });
         }
         if status < 400 {
             said.without_credit_until = None;
         }
         if let Some(rest) = rest {
-            said.rest_until = Some(now + rest.min(REST_MAX));
+            said.rest_until = Some(now + rest.min(BACKOFF_MAX));
         }
         drop(said);
         self.is_known.store(true, Ordering::Release);
     }
 
     /// Returns whether the upstream has ever reported a limit.
-    pub(crate) fn is_known(&self) -> bool {
+    pub(crate) fn has_reported_limits(&self) -> bool {
         self.is_known.load(Ordering::Acquire)
     }
 }
 
 /// The index of each limit type in the ledger's rate array.
-const RATES: [usize; KINDS] = [1, 0, 2, 3];
+const RATE_INDEXES: [usize; LIMIT_KINDS] = [1, 0, 2, 3];
 
 /// Builds the report that is shared with all nodes from a response's headers: the limits, their remaining units and the
 /// backoff.
 ///
 /// Limits are assumed to refill evenly up to their full size. Source: Anthropic, "Rate limits" (token bucket). OpenAI's
 /// reset times imply the same behavior.
-pub(crate) fn said(status: u16, headers: &HeaderMap, wall_us: u64) -> ProviderReport {
+pub(crate) fn provider_report(status: u16, headers: &HeaderMap, wall_us: u64) -> ProviderReport {
     let (mut limits, mut left): (ByRate<Option<BucketLimit>>, _) = ([None; 4], [None; 4]);
-    for (said, place) in limit_headers::limits(headers, wall_us).into_iter().zip(RATES) {
+    for (said, place) in limit_headers::parse_limits(headers, wall_us).into_iter().zip(RATE_INDEXES) {
         let Some(said) = said else { continue };
         left[place] = Some(said.units);
         limits[place] = said.most.map(|most| {
-            let units = most - most / MARGIN;
+            let units = most - most / MARGIN_DIVISOR;
             BucketLimit { rate: Rate { units, per_us: said.window_s * 1_000_000 }, burst: units }
         });
     }
-    let rest = retry_after(headers, wall_us).unwrap_or(REST_UNSAID);
+    let rest = retry_after(headers, wall_us).unwrap_or(DEFAULT_BACKOFF);
     let rest_us = (status == 429 && !rest.is_zero()).then(|| u64::try_from(rest.as_micros()).unwrap_or(u64::MAX));
     ProviderReport { limits: PoolLimits::default().with_rates(limits), left, rest_us }
 }
@@ -191,28 +191,28 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn no_room(lasts: Duration) -> Option<Rest> {
-        Some(Rest { lasts, has_no_room: true })
+    fn no_room(lasts: Duration) -> Option<PacingDelay> {
+        Some(PacingDelay { lasts, has_no_room: true })
     }
 
     #[test]
     fn a_target_that_never_reported_limits_never_backs_off() {
-        let pace = Pace::default();
+        let pace = Pacer::default();
         let now = Instant::now();
-        pace.note_answer(500, &headers(&[("retry-after", "soon")]), now, 0);
-        pace.note_answer(200, &headers(&[("retry-after", "9")]), now, 0);
-        assert_eq!(pace.rest(u64::MAX, now), None);
+        pace.record_response(500, &headers(&[("retry-after", "soon")]), now, 0);
+        pace.record_response(200, &headers(&[("retry-after", "9")]), now, 0);
+        assert_eq!(pace.delay(u64::MAX, now), None);
     }
 
     #[test]
     fn an_account_without_credit_is_retried_once_a_minute() {
-        let pace = Pace::default();
+        let pace = Pacer::default();
         let now = Instant::now();
-        assert!(!pace.is_without_credit(now));
-        assert!(pace.note_without_credit(now) && !pace.note_without_credit(now), "it is news once");
-        assert!(pace.is_without_credit(now + 59 * SECOND) && !pace.is_without_credit(now + REST_MAX));
-        pace.note_answer(200, &headers(&[]), now, 0);
-        assert!(!pace.is_without_credit(now), "somebody has paid");
+        assert!(!pace.is_out_of_credit(now));
+        assert!(pace.mark_out_of_credit(now) && !pace.mark_out_of_credit(now), "it is news once");
+        assert!(pace.is_out_of_credit(now + 59 * SECOND) && !pace.is_out_of_credit(now + BACKOFF_MAX));
+        pace.record_response(200, &headers(&[]), now, 0);
+        assert!(!pace.is_out_of_credit(now), "somebody has paid");
     }
 
     #[test]
@@ -227,17 +227,17 @@ mod tests {
             (&[("retry-after", "86400")][..], 60.0),
             (&[][..], 1.0),
         ] {
-            let pace = Pace::default();
-            pace.note_answer(429, &headers(pairs), now, wall_us);
+            let pace = Pacer::default();
+            pace.record_response(429, &headers(pairs), now, wall_us);
             let lasts = Duration::from_secs_f64(rest);
-            assert_eq!(pace.rest(1, now), Some(Rest { lasts, has_no_room: false }), "{pairs:?}");
-            assert_eq!(pace.rest(1, now + REST_MAX), None);
+            assert_eq!(pace.delay(1, now), Some(PacingDelay { lasts, has_no_room: false }), "{pairs:?}");
+            assert_eq!(pace.delay(1, now + BACKOFF_MAX), None);
         }
     }
 
     #[test]
     fn a_nearly_exhausted_limit_admits_only_small_calls() {
-        let pace = Pace::default();
+        let pace = Pacer::default();
         let now = Instant::now();
         let said = [
             ("x-ratelimit-limit-tokens", "1000"),
@@ -246,16 +246,16 @@ mod tests {
             ("x-ratelimit-remaining-requests", "5"),
             ("x-ratelimit-reset-requests", "1s"),
         ];
-        pace.note_answer(200, &headers(&said), now, 0);
-        assert_eq!(pace.rest(200, now), None);
+        pace.record_response(200, &headers(&said), now, 0);
+        assert_eq!(pace.delay(200, now), None);
         // The request lacks 100 of the 800 tokens that refill in 8 s.
-        assert_eq!(pace.rest(300, now), no_room(SECOND));
-        assert_eq!(pace.rest(2_000, now), None, "what never fits is not held back");
-        pace.begin(150);
-        assert_eq!(pace.rest(200, now).unwrap().lasts.as_millis(), 1_263);
-        (0..4).for_each(|_| pace.begin(0));
-        assert_eq!(pace.rest(1, now), no_room(SECOND), "no request is left");
-        assert_eq!(pace.rest(1, now + SECOND), None);
+        assert_eq!(pace.delay(300, now), no_room(SECOND));
+        assert_eq!(pace.delay(2_000, now), None, "what never fits is not held back");
+        pace.consume(150);
+        assert_eq!(pace.delay(200, now).unwrap().lasts.as_millis(), 1_263);
+        (0..4).for_each(|_| pace.consume(0));
+        assert_eq!(pace.delay(1, now), no_room(SECOND), "no request is left");
+        assert_eq!(pace.delay(1, now + SECOND), None);
     }
 
     #[test]
@@ -268,7 +268,7 @@ mod tests {
             ("x-ratelimit-remaining-tokens", "15000"),
             ("x-ratelimit-reset-tokens", "30s"),
         ];
-        let report = said(200, &headers(&openai), 0);
+        let report = provider_report(200, &headers(&openai), 0);
         let daily = BucketLimit { rate: Rate { units: 4_900, per_us: 86_400_000_000 }, burst: 4_900 };
         assert_eq!(report.limits.requests, Some(daily));
         assert_eq!(report.limits.tokens, Some(BucketLimit { rate: Rate::per_min(29_400), burst: 29_400 }));
@@ -279,14 +279,14 @@ mod tests {
             ("anthropic-ratelimit-input-tokens-reset", "1970-01-01T00:01:00Z"),
             ("retry-after", "3"),
         ];
-        let report = said(429, &headers(&anthropic), 0);
+        let report = provider_report(429, &headers(&anthropic), 0);
         assert_eq!(report.limits.input_tokens, Some(BucketLimit { rate: Rate::per_min(49_000), burst: 49_000 }));
         assert_eq!((report.left[2], report.rest_us), (Some(0), Some(3_000_000)));
     }
 
     #[test]
     fn anthropic_reports_resets_as_timestamps() {
-        let pace = Pace::default();
+        let pace = Pacer::default();
         let now = Instant::now();
         let said = [
             ("anthropic-ratelimit-requests-limit", "50"),
@@ -295,7 +295,7 @@ mod tests {
             ("anthropic-ratelimit-output-tokens-remaining", "0"),
             ("anthropic-ratelimit-output-tokens-reset", "2024-01-01T00:00:03Z"),
         ];
-        pace.note_answer(200, &headers(&said), now, 1_704_067_200_000_000);
-        assert_eq!(pace.rest(100, now), no_room(3 * SECOND));
+        pace.record_response(200, &headers(&said), now, 1_704_067_200_000_000);
+        assert_eq!(pace.delay(100, now), no_room(3 * SECOND));
     }
 }

@@ -4,7 +4,7 @@
 //! The table is built from the node's configuration file and the models added at runtime, and is rebuilt when either
 //! changes. Unchanged pools keep their state.
 
-use super::{Accounts, Place, Pool, ResolvedModel, Target};
+use super::{ConversationAccounts, Pool, ResolvedModel, Target, TargetLocation};
 use crate::cloud::CloudIdentities;
 use gateway_config::{AddedModels, Config, HeaderPattern, Problem};
 use parking_lot::{Mutex, RwLock};
@@ -32,7 +32,7 @@ pub struct BadPool {
 pub struct Pools {
     /// The current lookup table, which is always replaced as a whole.
     table: RwLock<Arc<Table>>,
-    configured: Mutex<Arc<Configured>>,
+    configured: Mutex<Arc<ServedConfig>>,
     /// Serializes changes. A change can wait for secret commands and the disk, so readers never take this lock.
     changing: Mutex<()>,
     /// A counter that increases with each change.
@@ -41,7 +41,7 @@ pub struct Pools {
 
 /// The configuration that a node serves, and its sources.
 #[derive(Clone, Debug, Default)]
-pub struct Configured {
+pub struct ServedConfig {
     /// The node's configuration file.
     pub file: Config,
     /// The models that were added at runtime.
@@ -62,7 +62,7 @@ struct Table {
     wildcards: Vec<(String, String, Arc<Pool>)>,
     aliases: Arc<Aliases>,
     client_headers: Arc<[HeaderPattern]>,
-    accounts: Arc<Accounts>,
+    accounts: Arc<ConversationAccounts>,
     identities: Arc<CloudIdentities>,
 }
 
@@ -77,19 +77,19 @@ impl Pools {
         if let Some(bad) = bad.into_iter().next() {
             return Err(bad);
         }
-        let configured = Configured { file: config.clone(), served: config.clone(), ..Configured::default() };
+        let configured = ServedConfig { file: config.clone(), served: config.clone(), ..ServedConfig::default() };
         let table = RwLock::new(Arc::new(table));
         let configured = Mutex::new(Arc::new(configured));
         Ok(Self { table, configured, changing: Mutex::default(), changes: watch::Sender::new(0) })
     }
 
     /// Returns the served configuration and its sources.
-    pub fn configured(&self) -> Arc<Configured> {
+    pub fn served_config(&self) -> Arc<ServedConfig> {
         self.configured.lock().clone()
     }
 
     /// Returns a receiver that is notified of each change.
-    pub fn changes(&self) -> watch::Receiver<u64> {
+    pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
@@ -101,13 +101,13 @@ impl Pools {
         &self,
         change: impl FnOnce(&mut Config, &mut AddedModels),
         prepare: impl FnOnce(&Config, &[Arc<Pool>]),
-    ) -> Arc<Configured> {
+    ) -> Arc<ServedConfig> {
         let _only_change = self.changing.lock();
-        let configured = self.configured();
+        let configured = self.served_config();
         let mut file = configured.file.clone();
         let mut added = configured.added.clone();
         change(&mut file, &mut added);
-        let (served, mut problems) = file.with(&added);
+        let (served, mut problems) = file.with_added(&added);
         let before = self.table();
         let (table, bad) = Table::build(&served, (&configured.served, &before));
         problems.extend(bad.into_iter().map(|BadPool { pool, problem }| Problem::new(pool, problem)));
@@ -118,7 +118,7 @@ impl Pools {
         prepare(&served, &table.all().cloned().collect::<Vec<_>>());
         let mut current = self.configured.lock();
         *self.table.write() = Arc::new(table);
-        *current = Arc::new(Configured { file, added, served, problems });
+        *current = Arc::new(ServedConfig { file, added, served, problems });
         self.changes.send_modify(|version| *version += 1);
         current.clone()
     }
@@ -131,7 +131,7 @@ impl Pools {
     pub fn build(&self, served: &Config, label: &str) -> Result<Option<Arc<Pool>>, BadPool> {
         let mut only = served.clone();
         only.provider.local.pools.retain(|name, _| name == label);
-        let (table, bad) = Table::build(&only, (&self.configured().served, &self.table()));
+        let (table, bad) = Table::build(&only, (&self.served_config().served, &self.table()));
         match bad.into_iter().next() {
             Some(bad) => Err(bad),
             None => Ok(table.all().next().cloned()),
@@ -140,13 +140,13 @@ impl Pools {
 
     /// Returns a copy of a pool's single target with another name and base URL, for testing one of its replicas.
     pub fn target_at(&self, pool: &Pool, name: String, base: &Url) -> Option<Target> {
-        let written = self.configured().served.provider.local.pools.get(&*pool.label)?.targets(&pool.label).pop()?;
+        let written = self.served_config().served.provider.local.pools.get(&*pool.label)?.targets(&pool.label).pop()?;
         let target = gateway_config::Target { name, base_url: base.to_string(), ..written };
         let target = Target::new(&pool.label, &target, true, None).ok()?;
-        if let (Place::Http { credentials, .. }, Place::Http { credentials: own, .. }) =
-            (&target.place, &pool.first().place)
+        if let (TargetLocation::Http { credentials, .. }, TargetLocation::Http { credentials: own, .. }) =
+            (&target.place, &pool.first_target().place)
         {
-            credentials.set(own.in_force());
+            credentials.set(own.active());
         }
         Some(target)
     }
@@ -177,7 +177,7 @@ impl Pools {
 
     /// Returns the model for prompts that are too long for `found`. Its context window must be strictly larger, which
     /// guarantees that a chain of such models ends.
-    pub fn larger(&self, found: &ResolvedModel) -> Option<ResolvedModel> {
+    pub fn larger_context_model(&self, found: &ResolvedModel) -> Option<ResolvedModel> {
         let larger = self.find(found.pool.larger_model.as_deref()?)?;
         let bound = |pool: &Pool| pool.context_max.unwrap_or(u64::MAX);
         (bound(&larger.pool) > bound(&found.pool)).then_some(larger)
@@ -186,11 +186,11 @@ impl Pools {
     /// Returns the current configuration of a target that was chosen for `found`. Returns `None` if the target was
     /// removed, or now has another address or upstream model.
     pub fn current_target(&self, found: &ResolvedModel, target: &Target) -> Option<Arc<Target>> {
-        let pool = self.named(&found.pool.label).or_else(|| Some(self.find(&found.model)?.pool))?;
+        let pool = self.get(&found.pool.label).or_else(|| Some(self.find(&found.model)?.pool))?;
         let is_same = |current: &&Arc<Target>| {
             current.name == target.name
                 && current.base() == target.base()
-                && current.model_named(&found.model) == target.model_named(&found.model)
+                && current.upstream_model(&found.model) == target.upstream_model(&found.model)
         };
         pool.targets.iter().find(is_same).filter(|_| pool.label == found.pool.label).cloned()
     }
@@ -201,7 +201,7 @@ impl Pools {
     }
 
     /// Returns the pool that has exactly the name `label`.
-    pub fn named(&self, label: &str) -> Option<Arc<Pool>> {
+    pub fn get(&self, label: &str) -> Option<Arc<Pool>> {
         self.table().exact.get(label).cloned()
     }
 
@@ -236,8 +236,8 @@ impl Table {
                 _ => {
                     let silence = Duration::from_millis(config.circuit.silent_ms);
                     let settings = (config.upstream.retry_budget_percent, silence);
-                    let known = |target: &_| kept(label, wanted, target, known?);
-                    let identity = |target: &_| before.1.identities.of(target, config);
+                    let known = |target: &_| reusable_target(label, wanted, target, known?);
+                    let identity = |target: &_| before.1.identities.for_target(target, config);
                     Pool::new(label, wanted, settings, accounts.clone(), known, identity).map(Arc::new)
                 }
             };
@@ -269,7 +269,7 @@ impl Table {
 }
 
 /// Returns the target of the previous pool whose configuration equals `wanted`, if any.
-fn kept(
+fn reusable_target(
     label: &str,
     pool: &gateway_config::Pool,
     wanted: &gateway_config::Target,
@@ -347,13 +347,13 @@ mod tests {
             .pools
             .insert("other".into(), gateway_config::Pool { base_url: "http://o/v1".into(), ..Default::default() });
         let pools = Pools::new(&config).unwrap();
-        let m = pools.named("m").unwrap();
-        let other = pools.named("other").unwrap();
+        let m = pools.get("m").unwrap();
+        let other = pools.get("other").unwrap();
         let mut seen = 0;
         let fields = json!({ "dialect": "loopback" }).as_object().unwrap().clone();
         let added = AddedModel { over_file: false, fields };
         pools.change(|_, all| _ = all.models.insert("new".into(), added), |_, pools| seen = pools.len());
-        assert!(Arc::ptr_eq(&pools.named("m").unwrap(), &m) && pools.find("new").is_some());
+        assert!(Arc::ptr_eq(&pools.get("m").unwrap(), &m) && pools.find("new").is_some());
         assert_eq!(seen, 3, "each is prepared before it serves");
 
         let without_west = |file: &mut Config, all: &mut AddedModels| {
@@ -361,8 +361,8 @@ mod tests {
             all.models.clear();
         };
         pools.change(without_west, |_, _| {});
-        let now = pools.named("m").unwrap();
+        let now = pools.get("m").unwrap();
         assert!(!Arc::ptr_eq(&now, &m) && Arc::ptr_eq(&now.targets[0], &m.targets[0]) && now.targets.len() == 1);
-        assert!(Arc::ptr_eq(&pools.named("other").unwrap(), &other) && pools.find("new").is_none());
+        assert!(Arc::ptr_eq(&pools.get("other").unwrap(), &other) && pools.find("new").is_none());
     }
 }

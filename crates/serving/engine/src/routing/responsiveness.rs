@@ -3,37 +3,37 @@
 //!
 //! The measurements come from real requests. Target selection and `gateway doctor` read them.
 
-use super::latency_averages::AnswerTimes;
-use super::stall_detection::Silence;
+use super::latency_averages::LatencyAverages;
+use super::stall_detection::StallDetector;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The time for which an unresponsive target is still reported after the last request waited on it.
-const TOLD_FOR: Duration = Duration::from_secs(60);
+const STALL_REPORT_TTL: Duration = Duration::from_secs(60);
 
 /// The maximum time that one update counts. `gateway doctor` polls every two seconds, so a longer gap means that this
 /// process was stalled.
-const SPAN_MAX: Duration = Duration::from_secs(4);
+const UPDATE_GAP_MAX: Duration = Duration::from_secs(4);
 
 /// The responsiveness of one target. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Responsiveness {
     /// The minimum time that requests must wait before the target counts as unresponsive. Zero disables the detection.
     patience: Duration,
-    record: Arc<Mutex<Record>>,
+    record: Arc<Mutex<ResponsivenessState>>,
 }
 
 /// A pair of values, indexed by whether the response is streamed. A non-streamed response starts only when a streamed
 /// one would end.
-type ByKind<T> = [T; 2];
+type PerStreamMode<T> = [T; 2];
 
 #[derive(Debug, Default)]
-struct Record {
-    waiting: ByKind<u32>,
-    times: ByKind<AnswerTimes>,
-    silence: Silence,
+struct ResponsivenessState {
+    waiting: PerStreamMode<u32>,
+    times: PerStreamMode<LatencyAverages>,
+    silence: StallDetector,
     /// The time up to which `silence` has been updated. `waited` is the last time at which a request was waiting.
     reckoned: Option<Instant>,
     waited: Option<Instant>,
@@ -43,14 +43,14 @@ struct Record {
     trials: u64,
 }
 
-impl Record {
-    fn reckon(&mut self, least: Duration, now: Instant) {
+impl ResponsivenessState {
+    fn update(&mut self, least: Duration, now: Instant) {
         // Requests can get here in a different order than they read the clock.
-        let span = now.saturating_duration_since(self.reckoned.unwrap_or(now)).min(SPAN_MAX);
+        let span = now.saturating_duration_since(self.reckoned.unwrap_or(now)).min(UPDATE_GAP_MAX);
         self.reckoned = self.reckoned.max(Some(now));
         if self.waiting != [0, 0] && !least.is_zero() {
-            let patience = self.times.map(|times| times.patience(least));
-            self.silence.goes_on(span, [0, 1].map(|kind| (self.waiting[kind], patience[kind])));
+            let patience = self.times.map(|times| times.stall_thresholds(least));
+            self.silence.advance(span, [0, 1].map(|kind| (self.waiting[kind], patience[kind])));
             self.waited = self.reckoned;
         }
     }
@@ -62,105 +62,105 @@ impl Responsiveness {
     }
 
     /// Records the start of an upstream request.
-    pub fn begin(&self, streamed: bool, now: Instant) -> PendingAnswer {
+    pub fn start_request(&self, streamed: bool, now: Instant) -> PendingResponse {
         let kind = usize::from(streamed);
         let mut record = self.record.lock();
-        record.reckon(self.patience, now);
+        record.update(self.patience, now);
         record.waiting[kind] += 1;
-        PendingAnswer { at: self.clone(), kind, began: now }
+        PendingResponse { at: self.clone(), kind, began: now }
     }
 
     /// Returns the time for which the target has been unresponsive, or `None` if it is not known to be unresponsive.
-    pub fn silence(&self, now: Instant) -> Option<Duration> {
+    pub fn stall_duration(&self, now: Instant) -> Option<Duration> {
         let mut record = self.record.lock();
-        record.reckon(self.patience, now);
-        record.silence.is_total().then_some(record.silence.lasts)
+        record.update(self.patience, now);
+        record.silence.is_stalled().then_some(record.silence.lasts)
     }
 
     /// Returns the time for which the target has been unresponsive and the number of waiting requests, if a request was
     /// recently affected.
-    pub fn silence_met(&self, now: Instant) -> Option<(Duration, u32)> {
-        let lasts = self.silence(now)?;
+    pub fn recent_stall(&self, now: Instant) -> Option<(Duration, u32)> {
+        let lasts = self.stall_duration(now)?;
         let record = self.record.lock();
-        record.waited.filter(|at| now.saturating_duration_since(*at) < TOLD_FOR)?;
+        record.waited.filter(|at| now.saturating_duration_since(*at) < STALL_REPORT_TTL)?;
         Some((lasts, record.waiting.iter().sum()))
     }
 
     /// Acquires the exclusive right to probe an unresponsive target. Returns `None` while another request is probing.
-    pub(crate) fn try_alone(&self, streamed: bool, now: Instant) -> Option<Trial> {
+    pub(crate) fn try_start_trial(&self, streamed: bool, now: Instant) -> Option<TrialPermit> {
         let mut record = self.record.lock();
         if record.trial.is_some_and(|(_, until)| now < until) {
             return None;
         }
         record.trials += 1;
         let number = record.trials;
-        let patience = record.times[usize::from(streamed)].trial(self.patience);
+        let patience = record.times[usize::from(streamed)].trial_timeout(self.patience);
         // The right expires, so that a request that stalls after the response headers does not block other probes.
         record.trial = Some((number, now + 2 * patience));
         drop(record);
-        Some(Trial { of: self.clone(), number })
+        Some(TrialPermit { of: self.clone(), number })
     }
 
     /// Returns the timeout for a request that probes whether the target has recovered.
-    pub fn trial_lasts(&self, streamed: bool) -> Duration {
-        self.record.lock().times[usize::from(streamed)].trial(self.patience)
+    pub fn trial_timeout(&self, streamed: bool) -> Duration {
+        self.record.lock().times[usize::from(streamed)].trial_timeout(self.patience)
     }
 
     /// Returns the expected wait of the next request, based on the latest responses.
-    pub(crate) fn expected(&self, streamed: bool, now: Instant) -> Option<Duration> {
+    pub(crate) fn expected_wait(&self, streamed: bool, now: Instant) -> Option<Duration> {
         let record = self.record.lock();
-        record.times[usize::from(streamed)].expected(record.waiting == [0, 0], now)
+        record.times[usize::from(streamed)].expected_wait(record.waiting == [0, 0], now)
     }
 
     /// Returns the long-term average wait.
-    pub(crate) fn usual(&self, streamed: bool) -> Option<Duration> {
-        self.record.lock().times[usize::from(streamed)].usual()
+    pub(crate) fn baseline(&self, streamed: bool) -> Option<Duration> {
+        self.record.lock().times[usize::from(streamed)].baseline()
     }
 
     /// Returns the recent and long-term average waits if the recent average is much higher.
-    pub fn slowness(&self) -> Option<[Duration; 2]> {
-        self.record.lock().times.iter().find_map(AnswerTimes::slowness)
+    pub fn slowdown(&self) -> Option<[Duration; 2]> {
+        self.record.lock().times.iter().find_map(LatencyAverages::slowdown)
     }
 }
 
 /// A guard for a request that awaits its first token. Dropping it without calling `answered` means that no response
 /// arrived.
 #[derive(Debug)]
-pub struct PendingAnswer {
+pub struct PendingResponse {
     at: Responsiveness,
     kind: usize,
     began: Instant,
 }
 
-impl PendingAnswer {
+impl PendingResponse {
     /// Records that a response has started. Its latency is recorded only if the model produced it (`is_models`),
     /// because other responses are not representative.
-    pub fn answered(self, is_models: bool, now: Instant) {
+    pub fn record_response(self, is_models: bool, now: Instant) {
         let mut record = self.at.record.lock();
-        record.reckon(self.at.patience, now);
-        record.silence = Silence::default();
+        record.update(self.at.patience, now);
+        record.silence = StallDetector::default();
         if is_models {
-            record.times[self.kind].note(now.saturating_duration_since(self.began), now);
+            record.times[self.kind].record(now.saturating_duration_since(self.began), now);
         }
     }
 }
 
-impl Drop for PendingAnswer {
+impl Drop for PendingResponse {
     fn drop(&mut self) {
         let mut record = self.at.record.lock();
-        record.reckon(self.at.patience, Instant::now());
+        record.update(self.at.patience, Instant::now());
         record.waiting[self.kind] -= 1;
     }
 }
 
 /// The exclusive right to probe an unresponsive target. Dropping it lets another request probe.
 #[derive(Debug)]
-pub struct Trial {
+pub struct TrialPermit {
     of: Responsiveness,
     number: u64,
 }
 
-impl Drop for Trial {
+impl Drop for TrialPermit {
     fn drop(&mut self) {
         let mut record = self.of.record.lock();
         record.trial = record.trial.filter(|(number, _)| *number != self.number);
@@ -176,30 +176,30 @@ mod tests {
         let target = Responsiveness::new(Duration::from_secs(15));
         let began = Instant::now();
         let at = |second| began + Duration::from_secs(second);
-        let looks = |from, to| (from..=to).fold(None, |_, second| target.silence(at(second)));
-        target.begin(true, began).answered(true, began);
-        let waiting: Vec<_> = (0..5).map(|_| target.begin(true, began)).collect();
+        let looks = |from, to| (from..=to).fold(None, |_, second| target.stall_duration(at(second)));
+        target.start_request(true, began).record_response(true, began);
+        let waiting: Vec<_> = (0..5).map(|_| target.start_request(true, began)).collect();
         assert_eq!(looks(0, 14), None);
         assert_eq!(looks(15, 20), Some(Duration::from_secs(20)));
-        assert_eq!(target.silence_met(at(20)), Some((Duration::from_secs(20), 5)));
+        assert_eq!(target.recent_stall(at(20)), Some((Duration::from_secs(20), 5)));
 
-        let trial = target.try_alone(true, at(20)).unwrap();
-        assert!(target.try_alone(true, at(20)).is_none());
+        let trial = target.try_start_trial(true, at(20)).unwrap();
+        assert!(target.try_start_trial(true, at(20)).is_none());
         drop(trial);
-        let lost = target.try_alone(true, at(20)).unwrap();
-        let later = target.try_alone(true, at(30)).unwrap();
+        let lost = target.try_start_trial(true, at(20)).unwrap();
+        let later = target.try_start_trial(true, at(30)).unwrap();
         drop(lost);
-        assert!(target.try_alone(true, at(30)).is_none(), "the later one still tries");
+        assert!(target.try_start_trial(true, at(30)).is_none(), "the later one still tries");
         drop(later);
 
         // Disconnecting clients do not reset the state, but it is no longer reported after a while.
         drop(waiting);
-        assert_eq!(target.silence_met(at(80)), None);
-        assert_eq!(target.silence(at(80)), Some(Duration::from_secs(20)));
-        target.begin(false, at(80)).answered(false, at(80));
-        assert_eq!(target.silence(at(80)), None);
+        assert_eq!(target.recent_stall(at(80)), None);
+        assert_eq!(target.stall_duration(at(80)), Some(Duration::from_secs(20)));
+        target.start_request(false, at(80)).record_response(false, at(80));
+        assert_eq!(target.stall_duration(at(80)), None);
 
-        let _waiting: Vec<_> = (0..90).map(|_| target.begin(true, at(80))).collect();
-        assert_eq!(target.silence(at(900)), None, "this process was paused");
+        let _waiting: Vec<_> = (0..90).map(|_| target.start_request(true, at(80))).collect();
+        assert_eq!(target.stall_duration(at(900)), None, "this process was paused");
     }
 }

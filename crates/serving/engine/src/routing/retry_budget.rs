@@ -20,13 +20,13 @@ impl RetryBudget {
         Self { saved: AtomicU64::new(saved), percent: u64::from(percent) }
     }
 
-    pub(crate) fn request(&self) {
+    pub(crate) fn deposit(&self) {
         let more = |saved: u64| (saved < SAVED_MAX * 100).then(|| (saved + self.percent).min(SAVED_MAX * 100));
         // The update fails only if the budget is already full.
         let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
-    pub(crate) fn take(&self) -> bool {
+    pub(crate) fn try_withdraw(&self) -> bool {
         self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |saved| saved.checked_sub(100)).is_ok()
     }
 }

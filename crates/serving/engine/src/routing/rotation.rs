@@ -22,7 +22,7 @@ impl Rotation {
 
     /// Overrides the weights for future requests. A target for which `weight` returns `None` uses its configured
     /// weight.
-    pub(super) fn set(&self, weight: impl Fn(usize) -> Option<u32>) {
+    pub(super) fn set_weights(&self, weight: impl Fn(usize) -> Option<u32>) {
         let weights = self.weights.iter().enumerate().map(|(target, own)| weight(target).unwrap_or(*own));
         let changed = cycle(&weights.collect::<Vec<_>>());
         if *self.cycle() != *changed {
@@ -36,14 +36,14 @@ impl Rotation {
 
     /// Returns the next request's position in the cycle. A request keeps its position for all attempts, so that retries
     /// do not shift the positions of other requests.
-    pub(super) fn next(&self) -> usize {
+    pub(super) fn next_position(&self) -> usize {
         // With a single target, avoid contention on the shared counter.
         if self.weights.len() > 1 { self.next.fetch_add(1, Ordering::Relaxed) % self.cycle().len() } else { 0 }
     }
 
     /// Returns the targets in the order in which a request at position `turn` tries them. A target can appear more than
     /// once.
-    pub(super) fn from(&self, turn: usize) -> impl Iterator<Item = usize> + use<> {
+    pub(super) fn order_from(&self, turn: usize) -> impl Iterator<Item = usize> + use<> {
         let cycle = self.cycle();
         (0..cycle.len()).map(move |step| usize::from(cycle[(turn + step) % cycle.len()]))
     }
@@ -76,26 +76,26 @@ mod tests {
     #[test]
     fn targets_are_chosen_in_proportion_to_weight_and_evenly_spread() {
         let rotation = Rotation::new(&[30, 10, 20]);
-        let firsts: Vec<usize> = (0..12).filter_map(|_| rotation.from(rotation.next()).next()).collect();
+        let firsts: Vec<usize> = (0..12).filter_map(|_| rotation.order_from(rotation.next_position()).next()).collect();
         assert_eq!(firsts, [0, 2, 0, 1, 2, 0, 0, 2, 0, 1, 2, 0]);
-        assert_eq!(rotation.from(3).count(), 6);
+        assert_eq!(rotation.order_from(3).count(), 6);
     }
 
     #[test]
     fn weight_overrides_apply_to_later_requests_and_can_be_reverted() {
         let rotation = Rotation::new(&[1, 1]);
-        let order = |turn| rotation.from(turn).collect::<Vec<_>>();
-        rotation.set(|target| (target == 1).then_some(3));
+        let order = |turn| rotation.order_from(turn).collect::<Vec<_>>();
+        rotation.set_weights(|target| (target == 1).then_some(3));
         assert_eq!(order(0), [1, 0, 1, 1]);
-        rotation.set(|_| None);
+        rotation.set_weights(|_| None);
         assert_eq!(order(3), [1, 0], "a request that started with another cycle continues");
     }
 
     #[test]
     fn the_other_targets_follow_whichever_is_first() {
         let rotation = Rotation::new(&[1, 1, 1]);
-        let orders: Vec<Vec<usize>> = (0..3).map(|_| rotation.from(rotation.next()).collect()).collect();
+        let orders: Vec<Vec<usize>> = (0..3).map(|_| rotation.order_from(rotation.next_position()).collect()).collect();
         assert_eq!(orders, [[0, 1, 2], [1, 2, 0], [2, 0, 1]]);
-        assert_eq!(Rotation::new(&[7]).from(0).collect::<Vec<_>>(), [0]);
+        assert_eq!(Rotation::new(&[7]).order_from(0).collect::<Vec<_>>(), [0]);
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The thresholds that must both be exceeded before a target counts as unresponsive.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct StallThresholds {
     /// The maximum time without a response.
     pub(super) silence: Duration,
     /// The maximum total wait of all requests during that time.
@@ -20,18 +20,18 @@ pub(super) struct Patience {
 
 /// The waiting time that has accumulated since the last response.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Silence {
+pub(super) struct StallDetector {
     /// The time during which at least one request was waiting.
     pub(super) lasts: Duration,
-    /// The fractions of the two `Patience` thresholds that have been used.
+    /// The fractions of the two `StallThresholds` thresholds that have been used.
     of_silence: f64,
     of_together: f64,
 }
 
-impl Silence {
+impl StallDetector {
     /// Records that `span` passed without a response. `waiting` has the number of waiting requests and the thresholds
     /// for each response type.
-    pub(super) fn goes_on(&mut self, span: Duration, waiting: [(u32, Patience); 2]) {
+    pub(super) fn advance(&mut self, span: Duration, waiting: [(u32, StallThresholds); 2]) {
         let part = |of: Duration| span.as_secs_f64() / of.as_secs_f64();
         let waiting = waiting.iter().filter(|(calls, _)| *calls > 0);
         self.lasts += waiting.clone().next().map_or(Duration::ZERO, |_| span);
@@ -40,7 +40,7 @@ impl Silence {
     }
 
     /// Returns whether the target is considered unresponsive.
-    pub(super) fn is_total(&self) -> bool {
+    pub(super) fn is_stalled(&self) -> bool {
         self.of_silence.min(self.of_together) > 1.0
     }
 }
@@ -53,13 +53,13 @@ mod tests {
     /// and never responds.
     fn found_after(every_s: u32, calls_max: u32, silence_s: u64) -> Option<u32> {
         let seconds = Duration::from_secs;
-        let patience = Patience { silence: seconds(silence_s), together: seconds(6 * silence_s) };
-        let mut silence = Silence::default();
+        let patience = StallThresholds { silence: seconds(silence_s), together: seconds(6 * silence_s) };
+        let mut silence = StallDetector::default();
         let mut waiting = 0;
         (0..1_000).find(|second| {
             waiting += u32::from(second % every_s == 0 && waiting < calls_max);
-            silence.goes_on(seconds(1), [(0, patience), (waiting, patience)]);
-            silence.is_total()
+            silence.advance(seconds(1), [(0, patience), (waiting, patience)]);
+            silence.is_stalled()
         })
     }
 

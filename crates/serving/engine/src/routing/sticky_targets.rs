@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::num::NonZeroUsize;
 
 /// The maximum number of conversations that are remembered.
-const MOST: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
+const CONVERSATIONS_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 
 /// The index of the target that last served each conversation.
 #[derive(Debug)]
@@ -23,14 +23,14 @@ impl Default for StickyTargets {
 }
 
 impl StickyTargets {
-    pub(crate) fn of(&self, conversation: u64) -> Option<usize> {
+    pub(crate) fn get(&self, conversation: u64) -> Option<usize> {
         self.0.lock().get(&conversation).copied()
     }
 
-    pub(crate) fn note(&self, conversation: u64, target: usize) {
+    pub(crate) fn record(&self, conversation: u64, target: usize) {
         let mut sticky_targets = self.0.lock();
         sticky_targets.put(conversation, target);
-        if sticky_targets.len() > MOST.get() {
+        if sticky_targets.len() > CONVERSATIONS_MAX.get() {
             sticky_targets.pop_lru();
         }
     }
@@ -43,10 +43,10 @@ mod tests {
     #[test]
     fn the_most_recent_conversations_are_remembered() {
         let sticky_targets = StickyTargets::default();
-        for conversation in 0..=MOST.get() as u64 {
-            sticky_targets.note(conversation, 1);
+        for conversation in 0..=CONVERSATIONS_MAX.get() as u64 {
+            sticky_targets.record(conversation, 1);
         }
-        sticky_targets.note(7, 2);
-        assert_eq!((sticky_targets.of(0), sticky_targets.of(1), sticky_targets.of(7)), (None, Some(1), Some(2)));
+        sticky_targets.record(7, 2);
+        assert_eq!((sticky_targets.get(0), sticky_targets.get(1), sticky_targets.get(7)), (None, Some(1), Some(2)));
     }
 }

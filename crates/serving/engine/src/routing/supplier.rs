@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The number of nodes that can share one pass without exhausting it unnoticed.
-const SHARED_BY: u64 = 6;
+const NODES_PER_PASS: u64 = 6;
 
 /// The maximum number of latency samples that are kept between two reports.
-const CALLS_MAX: usize = 10_000;
+const SAMPLES_MAX: usize = 10_000;
 
 /// The supplier behind a marketplace target.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(crate) struct SupplierCalls {
 
 impl SupplierCalls {
     /// Returns the given percentile of the time to first byte, in milliseconds.
-    pub(crate) fn within_ms(&self, percent: usize) -> u64 {
+    pub(crate) fn percentile_ms(&self, percent: usize) -> u64 {
         let mut sorted = self.first_bytes_ms.clone();
         sorted.sort_unstable();
         let at = (sorted.len() * percent).div_ceil(100).saturating_sub(1);
@@ -89,8 +89,8 @@ impl Supplier {
 
     /// Returns whether the pass should be renewed early. Other nodes spend from the same pass, so this node uses only a
     /// share of it.
-    pub(crate) fn is_short(&self) -> bool {
-        self.spent.load(Ordering::Relaxed) > self.pass().left / SHARED_BY
+    pub(crate) fn needs_renewal(&self) -> bool {
+        self.spent.load(Ordering::Relaxed) > self.pass().left / NODES_PER_PASS
     }
 
     pub(crate) fn renew(&self, pass: HeldPass) {
@@ -99,12 +99,12 @@ impl Supplier {
     }
 
     /// Records a request's time to first byte, or a failure if `answered_after` is `None`.
-    pub(crate) fn note_call(&self, answered_after: Option<Duration>) {
+    pub(crate) fn record_call(&self, answered_after: Option<Duration>) {
         let mut calls = self.calls.lock();
         match answered_after {
             Some(time) => {
                 calls.answered += 1;
-                if calls.first_bytes_ms.len() < CALLS_MAX {
+                if calls.first_bytes_ms.len() < SAMPLES_MAX {
                     calls.first_bytes_ms.push(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
                 }
             }
@@ -141,9 +141,9 @@ mod tests {
     #[test]
     fn calls_are_reported_by_latency_and_failures() {
         let mut calls = SupplierCalls { answered: 3, failed: 1, first_bytes_ms: vec![30, 10, 20] };
-        assert_eq!((calls.within_ms(50), calls.within_ms(99), calls.success_rate()), (20, 30, Some(0.75)));
+        assert_eq!((calls.percentile_ms(50), calls.percentile_ms(99), calls.success_rate()), (20, 30, Some(0.75)));
         calls = SupplierCalls::default();
-        assert_eq!((calls.within_ms(99), calls.success_rate()), (0, None));
+        assert_eq!((calls.percentile_ms(99), calls.success_rate()), (0, None));
     }
 
     #[test]

@@ -4,10 +4,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The initial estimate in tokens, which is also the lowest limit to which a response is ever capped.
-pub const FIRST: u64 = 1_024;
+pub const INITIAL_OUTPUT_TOKENS: u64 = 1_024;
 
 /// The smoothing factor. Each response has a weight of `1 / MEMORY` in the moving average.
-const MEMORY: u64 = 32;
+const SMOOTHING_FACTOR: u64 = 32;
 
 /// A moving average of the output tokens per choice.
 #[derive(Debug)]
@@ -15,18 +15,18 @@ pub struct TypicalOutput(AtomicU64);
 
 impl Default for TypicalOutput {
     fn default() -> Self {
-        Self(AtomicU64::new(FIRST * MEMORY))
+        Self(AtomicU64::new(INITIAL_OUTPUT_TOKENS * SMOOTHING_FACTOR))
     }
 }
 
 impl TypicalOutput {
     pub fn tokens(&self) -> u64 {
-        (self.0.load(Ordering::Relaxed) / MEMORY).max(1)
+        (self.0.load(Ordering::Relaxed) / SMOOTHING_FACTOR).max(1)
     }
 
     /// Records the output tokens of a response that had no output limit.
-    pub fn note(&self, tokens: u64) {
-        let next = |sum: u64| Some((sum - sum / MEMORY).saturating_add(tokens));
+    pub fn record(&self, tokens: u64) {
+        let next = |sum: u64| Some((sum - sum / SMOOTHING_FACTOR).saturating_add(tokens));
         // The update cannot fail, because the closure always returns `Some`.
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
@@ -39,10 +39,10 @@ mod tests {
     #[test]
     fn the_estimate_converges_to_actual_output_lengths() {
         let usual = TypicalOutput::default();
-        assert_eq!(usual.tokens(), FIRST);
+        assert_eq!(usual.tokens(), INITIAL_OUTPUT_TOKENS);
         for _ in 0..300 {
-            usual.note(100);
-            usual.note(300);
+            usual.record(100);
+            usual.record(300);
         }
         assert!((190..=210).contains(&usual.tokens()), "{}", usual.tokens());
     }

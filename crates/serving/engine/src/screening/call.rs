@@ -1,8 +1,8 @@
 //! Collects the guardrail matches of one upstream request until its usage record is written.
 
-use super::counts::{AnswerCounts, Counts};
+use super::counts::{Counts, ResponseCounts};
 use super::findings::Findings;
-use super::requests::Blocked;
+use super::requests::BlockReason;
 use std::sync::Arc;
 
 /// The guardrail matches in the request and the response of one attempt.
@@ -12,30 +12,30 @@ pub struct CallFindings {
     pub answer: Findings,
     /// The matches that external guardrails found in a stream. They have already been counted.
     pub outside: Findings,
-    counts: Arc<AnswerCounts>,
+    counts: Arc<ResponseCounts>,
     team: Option<[u8; 16]>,
 }
 
 impl CallFindings {
     /// Creates the collection. The matches in `request` were already counted when the request arrived.
     pub fn new(request: Findings, counts: Arc<Counts>, team: Option<[u8; 16]>) -> Self {
-        let counts = Arc::new(AnswerCounts::new(counts, &request));
+        let counts = Arc::new(ResponseCounts::new(counts, &request));
         Self { request, answer: Findings::default(), outside: Findings::default(), counts, team }
     }
 
     /// Returns the counters for matches in the response.
-    pub fn counts(&self) -> Arc<AnswerCounts> {
+    pub fn counts(&self) -> Arc<ResponseCounts> {
         self.counts.clone()
     }
 
     /// Records that a rule blocked the response.
-    pub fn blocked(&self, by: &Blocked) {
-        self.counts.refused(&by.rule, self.team);
+    pub fn record_block(&self, by: &BlockReason) {
+        self.counts.record_block(&by.rule, self.team);
     }
 
     /// Counts the matches in the response, and returns all matches as text for the usage record.
     pub fn settle(&self) -> Option<Arc<str>> {
-        self.counts.note(&self.answer);
+        self.counts.record(&self.answer);
         let mut all = self.request.clone();
         all.extend(self.answer.clone());
         all.extend(self.outside.clone());

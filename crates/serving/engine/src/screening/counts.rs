@@ -13,18 +13,18 @@ use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use store::db::sql::{Query, Row, sql, sql_of};
-use store::db::{Change, Database};
+use store::db::sql::{Query, Row, dynamic_sql, sql};
+use store::db::{Database, DbTransaction};
 
 /// The number of microseconds in an hour.
 pub const HOUR_US: u64 = 3_600_000_000;
 /// The interval at which counts are written to the database.
-const SHIP_EVERY: Duration = Duration::from_secs(2);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of rows in one statement. It must be a power of two.
 const ROWS_MAX: usize = 64;
 
 /// The guardrail match counters of this node. Each request is recorded once, and its response is recorded through
-/// [`AnswerCounts`].
+/// [`ResponseCounts`].
 #[derive(Debug)]
 pub struct Counts {
     found: IntCounterVec,
@@ -69,7 +69,7 @@ impl Counts {
     }
 
     /// Records the matches in one request.
-    pub fn note(&self, findings: &Findings) {
+    pub fn record(&self, findings: &Findings) {
         if !findings.is_empty() {
             self.add(findings, |_, _| true);
         }
@@ -89,7 +89,7 @@ impl Counts {
     }
 
     /// Records that a rule blocked a team's request or its response. The event is later sent to the webhook.
-    pub fn refused(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
+    pub fn record_block(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
         self.blocked.with_label_values(&[&**rule]).inc();
         *self.waiting.lock().refusals.entry((rule.clone(), team)).or_default() += 1;
     }
@@ -97,12 +97,12 @@ impl Counts {
 
 /// Counts the matches in a response chunk by chunk. Repeated matches of a rule still count as one request.
 #[derive(Debug)]
-pub struct AnswerCounts {
+pub struct ResponseCounts {
     counts: Arc<Counts>,
     known: Mutex<BTreeSet<(Arc<str>, Mode)>>,
 }
 
-impl AnswerCounts {
+impl ResponseCounts {
     /// Creates the counter for a response. The matches in `of_request` have already been counted.
     pub(crate) fn new(counts: Arc<Counts>, of_request: &Findings) -> Self {
         let known = of_request.iter().map(|(rule, mode, _)| (rule.clone(), mode)).collect();
@@ -110,16 +110,16 @@ impl AnswerCounts {
     }
 
     /// Records the matches in a chunk of the response or in the whole response.
-    pub(crate) fn note(&self, findings: &Findings) {
+    pub(crate) fn record(&self, findings: &Findings) {
         if !findings.is_empty() {
             let mut known = self.known.lock();
             self.counts.add(findings, |rule, mode| known.insert((rule.clone(), mode)));
         }
     }
 
-    /// Records a blocked response. See [`Counts::refused`].
-    pub(crate) fn refused(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
-        self.counts.refused(rule, team);
+    /// Records a blocked response. See [`Counts::record_block`].
+    pub(crate) fn record_block(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
+        self.counts.record_block(rule, team);
     }
 }
 
@@ -143,7 +143,7 @@ impl CountShipper {
 
     /// Starts the job that ships the counts, with a final run at shutdown.
     pub(crate) fn start(self, jobs: &Jobs) {
-        let schedule = Schedule::every(SHIP_EVERY).with_final_run();
+        let schedule = Schedule::every(FLUSH_INTERVAL).with_final_run();
         jobs.schedule(Job::new("guardrail-counts").uses_database(), schedule, self, |shipper| {
             Box::pin(async move { Ok(shipper.ship().await?) })
         });
@@ -196,7 +196,7 @@ impl CountShipper {
 /// Adds amounts to the rows of a table. The rows must have distinct keys. All nodes write rows in the same order, which
 /// prevents deadlocks.
 async fn add(
-    change: &mut Change,
+    change: &mut DbTransaction,
     table: &'static str,
     keys: &[&'static str],
     amounts: &[&'static str],
@@ -212,7 +212,7 @@ async fn add(
         let count = (1 << rows.len().ilog2()).min(ROWS_MAX);
         let row = |row| (1..=width).map(move |column| format!("${}", row * width + column));
         let values = (0..count).map(|number| format!("({})", row(number).collect::<Vec<_>>().join(", ")));
-        let statement = sql_of(format!(
+        let statement = dynamic_sql(format!(
             "INSERT INTO {table} ({}) VALUES {} ON CONFLICT ({}) DO UPDATE SET {sums}",
             columns.join(", "),
             values.collect::<Vec<_>>().join(", "),
@@ -237,16 +237,16 @@ pub struct RuleCount {
 }
 
 /// Returns the cluster-wide match counts by rule for a range of hours since the Unix epoch.
-pub async fn found(database: &Database, hours: Range<u64>) -> Result<Vec<RuleCount>, sqlx::Error> {
+pub async fn counts_by_rule(database: &Database, hours: Range<u64>) -> Result<Vec<RuleCount>, sqlx::Error> {
     let query =
         sql("SELECT rule, mode, CAST(sum(requests) AS BIGINT) AS requests, CAST(sum(found) AS BIGINT) AS found \
                      FROM firewall_counts WHERE hour >= $1 AND hour < $2 GROUP BY rule, mode ORDER BY rule, mode");
     let read = |row: &Row| {
-        let requests = row.whole("requests")?;
-        let found = row.whole("found")?;
+        let requests = row.unsigned("requests")?;
+        let found = row.unsigned("found")?;
         Ok(RuleCount { rule: row.text("rule")?, mode: row.text("mode")?, requests, found })
     };
-    database.all(query.bind(hours.start).bind(hours.end)).await?.iter().map(read).collect()
+    database.fetch_all(query.bind(hours.start).bind(hours.end)).await?.iter().map(read).collect()
 }
 
 #[cfg(test)]
@@ -265,7 +265,7 @@ mod tests {
     }
 
     async fn all(database: &Database) -> Vec<(String, String, u64, u64)> {
-        let found = found(database, 0..u64::MAX).await.unwrap();
+        let found = counts_by_rule(database, 0..u64::MAX).await.unwrap();
         found.into_iter().map(|count| (count.rule, count.mode, count.requests, count.found)).collect()
     }
 
@@ -282,21 +282,21 @@ mod tests {
             let database = Database::open(&url).await.unwrap();
             let nodes = [1, 2].map(|node| CountShipper::new(counts().0, database.clone(), [node; 16]));
             for mut node in nodes {
-                node.counts.note(&findings(&[
+                node.counts.record(&findings(&[
                     ("email", Mode::Redact),
                     ("email", Mode::Redact),
                     ("card", Mode::Monitor),
                 ]));
-                node.counts.note(&findings(&[("email", Mode::Redact)]));
+                node.counts.record(&findings(&[("email", Mode::Redact)]));
                 node.ship().await.unwrap();
-                node.counts.note(&findings(&[("email", Mode::Redact)]));
+                node.counts.record(&findings(&[("email", Mode::Redact)]));
                 node.ship().await.unwrap();
                 // Without new counts, nothing is written.
                 node.ship().await.unwrap();
             }
             assert_eq!(all(&database).await, [row("card", "monitor", 2, 2), row("email", "redact", 6, 8)]);
             let now = base::clock::wall_us() / HOUR_US;
-            assert!(found(&database, 0..now - 1).await.unwrap().is_empty());
+            assert!(counts_by_rule(&database, 0..now - 1).await.unwrap().is_empty());
         }
     }
 
@@ -304,10 +304,10 @@ mod tests {
     fn a_chunked_response_counts_as_one_request() {
         let counts = counts().0;
         let of_request = findings(&[("email", Mode::Redact)]);
-        counts.note(&of_request);
-        let answer = AnswerCounts::new(counts.clone(), &of_request);
+        counts.record(&of_request);
+        let answer = ResponseCounts::new(counts.clone(), &of_request);
         for _ in 0..3 {
-            answer.note(&findings(&[("email", Mode::Redact), ("card", Mode::Monitor), ("card", Mode::Monitor)]));
+            answer.record(&findings(&[("email", Mode::Redact), ("card", Mode::Monitor), ("card", Mode::Monitor)]));
         }
         let waiting = counts.waiting.lock();
         let counted: Vec<_> = waiting.counts.iter().map(|((_, rule, _), count)| (&**rule, *count)).collect();
@@ -319,12 +319,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let mut node = CountShipper::new(counts().0, database.clone(), [1; 16]);
-        node.counts.note(&findings(&[("email", Mode::Enforce)]));
+        node.counts.record(&findings(&[("email", Mode::Enforce)]));
         let batch = node.counts.waiting.lock().clone();
         node.ship().await.unwrap();
         // Simulate a connection that broke before the acknowledgment arrived.
         node.batch = Some(batch);
-        node.counts.note(&findings(&[("email", Mode::Enforce)]));
+        node.counts.record(&findings(&[("email", Mode::Enforce)]));
         node.ship().await.unwrap();
         assert_eq!(all(&database).await, [row("email", "enforce", 2, 2)]);
     }
@@ -337,10 +337,10 @@ mod tests {
         let mut node = CountShipper::new(counts().0, database.clone(), [1; 16]);
         // Use more rules than fit in one statement.
         let rules = (0..100).map(|rule| format!("rule_{rule:02}")).collect::<Vec<_>>();
-        rules.iter().for_each(|rule| node.counts.note(&findings(&[(rule, Mode::Monitor)])));
+        rules.iter().for_each(|rule| node.counts.record(&findings(&[(rule, Mode::Monitor)])));
         database.close().await;
         node.ship().await.unwrap_err();
-        node.counts.note(&findings(&[(&rules[0], Mode::Monitor)]));
+        node.counts.record(&findings(&[(&rules[0], Mode::Monitor)]));
         node.ship().await.unwrap_err();
         node.database = Database::open(&url).await.unwrap();
         node.ship().await.unwrap();
@@ -354,7 +354,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let node = CountShipper::new(counts().0, database.clone(), [1; 16]);
-        node.counts.note(&findings(&[("email", Mode::Monitor)]));
+        node.counts.record(&findings(&[("email", Mode::Monitor)]));
         let jobs = Jobs::default();
         node.start(&jobs);
         jobs.stop().await;
@@ -364,8 +364,8 @@ mod tests {
     #[test]
     fn metrics_report_matches_and_rejections() {
         let (counts, registry) = counts();
-        counts.note(&findings(&[("email", Mode::Enforce), ("email", Mode::Enforce)]));
-        counts.refused(&"email".into(), None);
+        counts.record(&findings(&[("email", Mode::Enforce), ("email", Mode::Enforce)]));
+        counts.record_block(&"email".into(), None);
         let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
         for line in [
             r#"tokligence_firewall_found_total{mode="enforce",rule="email"} 2"#,

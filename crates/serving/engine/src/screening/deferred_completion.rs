@@ -9,28 +9,28 @@ use std::fmt;
 use std::sync::Arc;
 
 /// A callback that completes an attempt. It receives the matches that external guardrails found in the response.
-type End = Box<dyn FnOnce(Findings) + Send>;
+type CompletionCallback = Box<dyn FnOnce(Findings) + Send>;
 
 /// The deferred completion of an attempt, shared by the response relay and the external guardrails after it. Clones
 /// share the same callback.
 #[derive(Clone, Default)]
-pub struct LateEnd(Arc<Mutex<Option<End>>>);
+pub struct DeferredCompletion(Arc<Mutex<Option<CompletionCallback>>>);
 
-impl fmt::Debug for LateEnd {
+impl fmt::Debug for DeferredCompletion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("LateEnd(..)")
     }
 }
 
-impl LateEnd {
+impl DeferredCompletion {
     /// Registers the completion callback. Call this when the upstream has ended and the last chunk is on its way
     /// to the guardrails.
-    pub fn is_due(&self, end: impl FnOnce(Findings) + Send + 'static) {
+    pub fn register(&self, end: impl FnOnce(Findings) + Send + 'static) {
         *self.0.lock() = Some(Box::new(end));
     }
 
     /// Completes the attempt if a callback is registered.
-    pub(super) fn end(&self, found: &mut Findings) {
+    pub(super) fn complete(&self, found: &mut Findings) {
         let end = self.0.lock().take();
         if let Some(end) = end {
             end(std::mem::take(found));

@@ -1,39 +1,43 @@
 //! Encrypts the original text of stored conversations in which the model saw placeholders. All nodes have the key, but
 //! the database does not.
 
-use super::{Firewall, InForce};
+use super::{ActiveRules, Firewall};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};
 
 /// The prefix of an encrypted text. No JSON text starts with it.
-const MARK: &str = "sealed:1:";
+const ENCRYPTED_PREFIX: &str = "sealed:1:";
 
 impl Firewall {
     /// Encrypts a text of the response `id` if any current rule redacts or blocks. Otherwise returns the text
     /// unchanged.
-    pub(crate) fn sealed(&self, id: &str, text: &str) -> String {
-        let in_force = self.now();
+    pub(crate) fn encrypt(&self, id: &str, text: &str) -> String {
+        let in_force = self.active_rules();
         let replaces = in_force
             .scanner
             .as_ref()
-            .is_some_and(|scanner| scanner.rules().any(|(_, _, rule)| rule.strictest().acts()));
+            .is_some_and(|scanner| scanner.rules().any(|(_, _, rule)| rule.strictest_mode().is_enforcing()));
         let (Some(key), true, Ok(nonce)) = (key(&in_force), replaces, nonce()) else { return text.to_owned() };
         let mut sealed = text.as_bytes().to_vec();
         let is_sealed = key
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(id.as_bytes()), &mut sealed)
             .is_ok();
-        if is_sealed { [MARK, &STANDARD.encode([&nonce[..], &sealed].concat())].concat() } else { text.to_owned() }
+        if is_sealed {
+            [ENCRYPTED_PREFIX, &STANDARD.encode([&nonce[..], &sealed].concat())].concat()
+        } else {
+            text.to_owned()
+        }
     }
 
     /// Decrypts a stored text. Returns `None` if this node lacks the key or the text was tampered with.
-    pub(crate) fn opened(&self, id: &str, text: String) -> Option<String> {
-        let Some(sealed) = text.strip_prefix(MARK) else { return Some(text) };
+    pub(crate) fn decrypt(&self, id: &str, text: String) -> Option<String> {
+        let Some(sealed) = text.strip_prefix(ENCRYPTED_PREFIX) else { return Some(text) };
         let mut sealed = STANDARD.decode(sealed).ok()?;
         let (nonce, rest) = sealed.split_at_mut_checked(NONCE_LEN)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-        let text = key(&self.now())?.open_in_place(nonce, Aad::from(id.as_bytes()), rest).ok()?;
+        let text = key(&self.active_rules())?.open_in_place(nonce, Aad::from(id.as_bytes()), rest).ok()?;
         String::from_utf8(text.to_vec()).ok()
     }
 }
@@ -43,7 +47,7 @@ fn nonce() -> Result<[u8; NONCE_LEN], getrandom::Error> {
     getrandom::fill(&mut nonce).map(|()| nonce)
 }
 
-fn key(in_force: &InForce) -> Option<LessSafeKey> {
+fn key(in_force: &ActiveRules) -> Option<LessSafeKey> {
     let secret = in_force.document.as_ref()?.secret;
     let key = Sha256::new().chain_update(b"conversations").chain_update(secret).finalize();
     UnboundKey::new(&AES_256_GCM, &key).ok().map(LessSafeKey::new)
@@ -59,12 +63,12 @@ mod tests {
     fn encrypted_text_decrypts_on_nodes_with_the_key_and_only_for_its_own_id() {
         let redacts = firewall(&[("email", Mode::Redact)]);
         let counts = firewall(&[("email", Mode::Monitor)]);
-        let sealed = redacts.sealed("resp_1", "ann@b.de");
-        assert!(sealed.starts_with(MARK) && !sealed.contains("ann"), "{sealed}");
-        assert_eq!(counts.opened("resp_1", sealed.clone()).as_deref(), Some("ann@b.de"));
-        assert_eq!(counts.opened("resp_2", sealed.clone()), None);
-        assert_eq!(Firewall::default().opened("resp_1", sealed), None);
-        assert_eq!(counts.sealed("resp_1", "ann@b.de"), "ann@b.de");
-        assert_eq!(Firewall::default().opened("resp_1", "[]".to_owned()).as_deref(), Some("[]"));
+        let sealed = redacts.encrypt("resp_1", "ann@b.de");
+        assert!(sealed.starts_with(ENCRYPTED_PREFIX) && !sealed.contains("ann"), "{sealed}");
+        assert_eq!(counts.decrypt("resp_1", sealed.clone()).as_deref(), Some("ann@b.de"));
+        assert_eq!(counts.decrypt("resp_2", sealed.clone()), None);
+        assert_eq!(Firewall::default().decrypt("resp_1", sealed), None);
+        assert_eq!(counts.encrypt("resp_1", "ann@b.de"), "ann@b.de");
+        assert_eq!(Firewall::default().decrypt("resp_1", "[]".to_owned()).as_deref(), Some("[]"));
     }
 }

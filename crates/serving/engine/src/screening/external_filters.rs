@@ -3,9 +3,9 @@
 use super::findings::Findings;
 use super::services::{Filter, Services, Source, Text, Verdict};
 use crate::error::Error;
-use dialects::strings::{self, Look, Place};
-use firewall::rules::{Mode, NEW_CHARACTERS_MAX, Unreadable};
-use firewall::scan::{Found, Modes, Scanner};
+use dialects::strings::{self, TextContext, TextVisitor};
+use firewall::rules::{Mode, NEW_CHARACTERS_MAX, UnreadablePolicy};
+use firewall::scan::{Modes, RuleMatch, Scanner};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
@@ -15,13 +15,13 @@ use store::identity::Caller;
 use store::usage::RequestId;
 
 /// The context for calling external guardrails on a request and its response.
-pub struct Outside {
+pub struct ExternalFilters {
     pub services: Arc<Services>,
     pub caller: Arc<Caller>,
     pub request: RequestId,
 }
 
-impl fmt::Debug for Outside {
+impl fmt::Debug for ExternalFilters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Outside").field("request", &self.request).finish_non_exhaustive()
     }
@@ -37,7 +37,7 @@ pub(crate) struct Verdicts {
 }
 
 /// A text to send to external guardrails.
-pub(crate) struct Asked {
+pub(crate) struct FilterInput {
     text: String,
     /// The name of the JSON field that contains the text.
     member: String,
@@ -45,8 +45,8 @@ pub(crate) struct Asked {
     is_tool: bool,
 }
 
-impl Asked {
-    pub(super) fn alone(text: &str) -> Self {
+impl FilterInput {
+    pub(super) fn from_text(text: &str) -> Self {
         Self { text: text.to_owned(), member: String::new(), is_tool: false }
     }
 }
@@ -56,29 +56,29 @@ pub(super) enum Outcome {
     /// The given rule blocks the text.
     Blocked(u16),
     /// The text passes with the given matches. `changed` is the replacement text, if a guardrail supplied one.
-    Text { found: Vec<Found>, kinds: Vec<(usize, Arc<str>)>, changed: Option<Arc<str>> },
+    Text { found: Vec<RuleMatch>, kinds: Vec<(usize, Arc<str>)>, changed: Option<Arc<str>> },
 }
 
-impl Outside {
+impl ExternalFilters {
     /// Sends the texts to all external guardrails that apply.
     ///
     /// # Errors
     ///
     /// Returns [`Error::RulesUnavailable`] if a guardrail that can block or redact does not respond.
-    pub(crate) fn ask<'a>(
+    pub(crate) fn check<'a>(
         &'a self,
         by: (&'a Scanner, &'a Modes),
         is_answer: bool,
-        texts: Vec<Asked>,
+        texts: Vec<FilterInput>,
     ) -> BoxFuture<'a, Result<Verdicts, Error>> {
-        Box::pin(self.ask_all(by, is_answer, texts))
+        Box::pin(self.check_all(by, is_answer, texts))
     }
 
-    async fn ask_all(
+    async fn check_all(
         &self,
         (scanner, modes): (&Scanner, &Modes),
         is_answer: bool,
-        texts: Vec<Asked>,
+        texts: Vec<FilterInput>,
     ) -> Result<Verdicts, Error> {
         let mut all = Verdicts::default();
         if texts.is_empty() {
@@ -86,15 +86,15 @@ impl Outside {
         }
         for (rule, name, of) in scanner.rules() {
             let mode = modes[usize::from(rule)];
-            let Some(filter) = Filter::of(&of.finds).filter(|_| mode != Mode::Disabled) else { continue };
+            let Some(filter) = Filter::for_rule(&of.finds).filter(|_| mode != Mode::Disabled) else { continue };
             let source = Source { caller: &self.caller, request: self.request, is_answer };
             let asked = texts.iter().filter(|one| !(one.is_tool && matches!(filter, Filter::Names(_))));
             let texts: Vec<Text<'_>> = asked.map(|one| Text { text: &one.text, member: &one.member }).collect();
-            match self.services.ask(filter, &texts, source).await {
+            match self.services.check(filter, &texts, source).await {
                 Ok(verdicts) => {
                     if verdicts.iter().any(|verdict| matches!(verdict, Verdict::InPart(_))) {
                         let service = filter.service();
-                        let refuses = mode.acts() && service.beyond != Some(Unreadable::Pass);
+                        let refuses = mode.is_enforcing() && service.beyond != Some(UnreadablePolicy::Pass);
                         if refuses && is_answer {
                             return Err(Error::RulesUnavailable);
                         }
@@ -110,7 +110,7 @@ impl Outside {
                         }
                     }
                 }
-                Err(_) if mode.acts() => {
+                Err(_) if mode.is_enforcing() => {
                     tracing::debug!(rule = %name, "rejected a request because an external guardrail is unavailable");
                     return Err(Error::RulesUnavailable);
                 }
@@ -122,33 +122,33 @@ impl Outside {
 }
 
 /// Returns whether any enabled rule uses an external guardrail.
-pub(super) fn asks(scanner: &Scanner, modes: &Modes) -> bool {
+pub(super) fn has_external_rules(scanner: &Scanner, modes: &Modes) -> bool {
     scanner.rules().any(|(rule, _, of)| modes[usize::from(rule)] != Mode::Disabled && of.finds.service().is_some())
 }
 
 /// Returns the distinct texts in a body.
-pub(super) fn texts(body: &str) -> Vec<Asked> {
-    struct Texts(Vec<Asked>, HashSet<u64>, HashSet<String>);
-    impl Look for Texts {
-        fn text(&mut self, place: &Place<'_>, text: &str) -> Option<String> {
+pub(super) fn collect_texts(body: &str) -> Vec<FilterInput> {
+    struct TextCollector(Vec<FilterInput>, HashSet<u64>, HashSet<String>);
+    impl TextVisitor for TextCollector {
+        fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
             use std::hash::{BuildHasher, RandomState};
             static STATE: std::sync::LazyLock<RandomState> = std::sync::LazyLock::new(RandomState::new);
             if text.chars().any(char::is_alphanumeric) && self.1.insert(STATE.hash_one(text)) {
-                let member = place.member.chars().take(MEMBER_MAX).collect();
-                self.0.push(Asked { text: text.to_owned(), member, is_tool: self.2.contains(text) });
+                let member = place.member.chars().take(FIELD_NAME_CHARS_MAX).collect();
+                self.0.push(FilterInput { text: text.to_owned(), member, is_tool: self.2.contains(text) });
             }
             None
         }
-        fn unreadable(&mut self) {}
+        fn visit_unreadable(&mut self) {}
     }
-    let mut texts = Texts(Vec::new(), HashSet::new(), HashSet::new());
-    serde_json::from_str::<Tools>(body).unwrap_or_default().names(&mut texts.2);
-    strings::look(body, &mut texts);
+    let mut texts = TextCollector(Vec::new(), HashSet::new(), HashSet::new());
+    serde_json::from_str::<Tools>(body).unwrap_or_default().collect_names(&mut texts.2);
+    strings::visit(body, &mut texts);
     texts.0
 }
 
 /// The maximum number of characters of a field name that are sent to a guardrail.
-const MEMBER_MAX: usize = 64;
+const FIELD_NAME_CHARS_MAX: usize = 64;
 
 /// The fields that declare tool names in a request or a tool, in any API format.
 #[derive(Default, Deserialize)]
@@ -160,9 +160,9 @@ struct Tools {
 }
 
 impl Tools {
-    fn names(self, all: &mut HashSet<String>) {
+    fn collect_names(self, all: &mut HashSet<String>) {
         all.extend(self.name);
-        self.tools.into_iter().flatten().chain(self.function.map(|one| *one)).for_each(|one| one.names(all));
+        self.tools.into_iter().flatten().chain(self.function.map(|one| *one)).for_each(|one| one.collect_names(all));
     }
 }
 
@@ -172,7 +172,7 @@ impl Verdicts {
     /// # Errors
     ///
     /// Returns [`Error::Rule`] if such a rule rejects requests that it cannot check completely.
-    pub(super) fn note_unread(&self, findings: &mut Findings) -> Result<(), Error> {
+    pub(super) fn record_unchecked(&self, findings: &mut Findings) -> Result<(), Error> {
         for (rule, most) in &self.unread {
             findings
                 .add(&format!("{rule}_not_read").into(), if most.is_some() { Mode::Enforce } else { Mode::Monitor });
@@ -189,17 +189,22 @@ impl Verdicts {
     }
 
     /// Returns the matches of external guardrails in a text, regardless of the rules' modes.
-    pub(super) fn places<'a>(&'a self, text: &'a str, scanner: &'a Scanner) -> impl Iterator<Item = Found> + 'a {
+    pub(super) fn matches<'a>(&'a self, text: &'a str, scanner: &'a Scanner) -> impl Iterator<Item = RuleMatch> + 'a {
         let said = self.of_texts.get(text).into_iter().flatten();
         let found = said.flat_map(|(rule, verdict)| {
             let matches = if let Verdict::Found(matches) = verdict { &matches[..] } else { &[] };
-            matches.iter().map(|one| Found { rule: *rule, at: one.range.clone() })
+            matches.iter().map(|one| RuleMatch { rule: *rule, at: one.range.clone() })
         });
         found.filter(move |found| !scanner.allows(found.rule, &text[found.at.clone()]))
     }
 
     /// Returns the combined outcome for a text and adds its matches to `findings`.
-    pub(super) fn of(&self, text: &str, (scanner, modes): (&Scanner, &Modes), findings: &mut Findings) -> Outcome {
+    pub(super) fn outcome_for(
+        &self,
+        text: &str,
+        (scanner, modes): (&Scanner, &Modes),
+        findings: &mut Findings,
+    ) -> Outcome {
         let mut found = Vec::new();
         let mut kinds = Vec::new();
         let mut changed = None;
@@ -211,8 +216,8 @@ impl Verdicts {
                 Verdict::Found(matches) => {
                     for one in matches.iter().filter(|one| !scanner.allows(*rule, &text[one.range.clone()])) {
                         findings.add(name, mode);
-                        if mode.acts() {
-                            found.push(Found { rule: *rule, at: one.range.clone() });
+                        if mode.is_enforcing() {
+                            found.push(RuleMatch { rule: *rule, at: one.range.clone() });
                             kinds.push((one.range.start, one.kind.clone()));
                         }
                     }
@@ -227,7 +232,7 @@ impl Verdicts {
                 }
                 Verdict::Blocked => {
                     findings.add(name, mode);
-                    if mode.acts() {
+                    if mode.is_enforcing() {
                         return Outcome::Blocked(*rule);
                     }
                 }

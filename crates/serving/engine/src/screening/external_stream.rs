@@ -1,21 +1,21 @@
 //! Screens a streamed response with external guardrails. The stream is buffered into segments of a few sentences, and
 //! each segment is forwarded once the guardrails have returned their verdicts.
 
-use super::counts::AnswerCounts;
-use super::deferred_completion::LateEnd;
-use super::external_filters::{Asked, Verdicts};
+use super::counts::ResponseCounts;
+use super::deferred_completion::DeferredCompletion;
+use super::external_filters::{FilterInput, Verdicts};
 use super::findings::Findings;
-use super::requests::Blocked;
-use super::responses::AnswerRules;
-use super::streams::AnswerStream;
+use super::requests::BlockReason;
+use super::responses::ResponseRules;
+use super::streams::StreamScreener;
 use crate::envelope;
 use crate::error::Error;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::gemini::reply::Framing;
-use dialects::strings::stream::{self, Ends, Lane};
-use dialects::strings::{self, Look, Place};
+use dialects::strings::stream::{self, EndedTexts, TextId};
+use dialects::strings::{self, TextContext, TextVisitor};
 use futures_util::future::BoxFuture;
 use http_body::Frame;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,47 +25,47 @@ use std::task::{Context, Poll, ready};
 use store::usage::RequestId;
 
 /// The segment size from which a segment ends at the next sentence boundary. At twice this size, it ends regardless.
-pub(crate) const PIECE_BYTES: usize = 400;
+pub(crate) const SEGMENT_BYTES: usize = 400;
 
 /// A response body that passes a stream through external guardrails.
-pub struct OutsideStream {
+pub struct ExternalFilterStream {
     /// The underlying stream, or `None` once it has ended.
     inner: Option<Body>,
-    rules: Arc<AnswerRules>,
-    counts: Arc<AnswerCounts>,
+    rules: Arc<ResponseRules>,
+    counts: Arc<ResponseCounts>,
     /// The matches that the external guardrails found.
     findings: Findings,
-    late_end: LateEnd,
+    late_end: DeferredCompletion,
     /// Tracks the stream's state, so that a valid ending can be written if the stream is blocked midway.
-    ends: AnswerStream,
+    ends: StreamScreener,
     wire: Wire,
     /// Converts events to a JSON array for a client that requested that format.
     framing: Option<Framing>,
     id: RequestId,
     /// The buffered events. `texts` contains their text by lane.
     events: String,
-    texts: BTreeMap<Lane, String>,
+    texts: BTreeMap<TextId, String>,
     /// The complete texts in the buffered events: tool arguments, and repetitions of text that was streamed earlier.
     whole: BTreeSet<String>,
     asking: Option<BoxFuture<'static, Result<Verdicts, Error>>>,
 }
 
-impl std::fmt::Debug for OutsideStream {
+impl std::fmt::Debug for ExternalFilterStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OutsideStream").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
-impl OutsideStream {
+impl ExternalFilterStream {
     /// Wraps `inner`, which has already passed the gateway's built-in rules.
     pub fn new(
         inner: Body,
-        rules: Arc<AnswerRules>,
-        (counts, late_end): (Arc<AnswerCounts>, LateEnd),
+        rules: Arc<ResponseRules>,
+        (counts, late_end): (Arc<ResponseCounts>, DeferredCompletion),
         (wire, is_array): (Wire, bool),
         id: RequestId,
     ) -> Self {
-        let ends = AnswerStream::new(Arc::new(AnswerRules::none()), wire, false);
+        let ends = StreamScreener::new(Arc::new(ResponseRules::none()), wire, false);
         let events = String::new();
         let texts = BTreeMap::new();
         let whole = BTreeSet::new();
@@ -88,13 +88,17 @@ impl OutsideStream {
     }
 
     /// Buffers events. Returns whether the segment is complete and should be sent to the guardrails.
-    fn take(&mut self, events: &str) -> bool {
+    fn buffer_events(&mut self, events: &str) -> bool {
         let mut is_over = false;
         for data in events.lines().filter_map(|line| line.strip_prefix("data:")) {
             let data = data.trim();
-            let found = stream::pieces(self.wire, data);
-            is_over |= data == "[DONE]" || found.ends != Ends::Others;
-            strings::look_at_event(data, &found.pieces, &mut Gather { texts: &mut self.texts, whole: &mut self.whole });
+            let found = stream::find_chunks(self.wire, data);
+            is_over |= data == "[DONE]" || found.ends != EndedTexts::Others;
+            strings::visit_event(
+                data,
+                &found.pieces,
+                &mut EventTextCollector { texts: &mut self.texts, whole: &mut self.whole },
+            );
         }
         self.events.push_str(events);
         let bytes: usize = self.texts.values().map(String::len).sum();
@@ -102,22 +106,22 @@ impl OutsideStream {
             let ends = |text: &String| text.trim_end_matches(' ').ends_with(['.', '!', '?', '\n', '。']);
             self.texts.values().all(ends)
         };
-        is_over || bytes >= 2 * PIECE_BYTES || bytes >= PIECE_BYTES && is_sentence()
+        is_over || bytes >= 2 * SEGMENT_BYTES || bytes >= SEGMENT_BYTES && is_sentence()
     }
 
-    fn ask(&mut self) {
+    fn start_check(&mut self) {
         // Some API formats repeat a text in full when it ends. Deduplicate, so that the text gets a single verdict.
         let texts: BTreeSet<&String> = self.texts.values().chain(&self.whole).filter(|text| !text.is_empty()).collect();
         let rules = self.rules.clone();
-        let texts = texts.into_iter().map(|text| Asked::alone(text)).collect();
+        let texts = texts.into_iter().map(|text| FilterInput::from_text(text)).collect();
         self.asking = Some(Box::pin(async move {
             let Some(outside) = &rules.outside else { return Ok(Verdicts::default()) };
-            outside.ask((&rules.scanner, &rules.modes), true, texts).await
+            outside.check((&rules.scanner, &rules.modes), true, texts).await
         }));
     }
 
     /// Applies the verdicts to the buffered events and returns the bytes to forward.
-    fn release(&mut self, verdicts: &Verdicts) -> Result<Bytes, Blocked> {
+    fn release(&mut self, verdicts: &Verdicts) -> Result<Bytes, BlockReason> {
         let events = std::mem::take(&mut self.events);
         let texts = std::mem::take(&mut self.texts);
         self.whole.clear();
@@ -125,44 +129,44 @@ impl OutsideStream {
         let mut changed = BTreeMap::new();
         let mut blocked = None;
         for (lane, text) in texts {
-            match self.rules.outside(&text, verdicts, &mut findings) {
+            match self.rules.apply_verdicts(&text, verdicts, &mut findings) {
                 Ok(new) if new != text => _ = changed.insert(lane, new.into_owned()),
                 Ok(_) => {}
                 Err(rule) => blocked = Some(rule),
             }
         }
-        self.counts.note(&findings);
+        self.counts.record(&findings);
         self.findings.extend(findings);
         if let Some(rule) = blocked {
             let rule = self.rules.scanner.name(rule).clone();
-            self.counts.refused(&rule, self.rules.outside.as_ref().and_then(|outside| outside.caller.team));
-            return Err(Blocked { rule });
+            self.counts.record_block(&rule, self.rules.outside.as_ref().and_then(|outside| outside.caller.team));
+            return Err(BlockReason { rule });
         }
-        let mut replace = Replace { rules: &self.rules, verdicts, changed: &mut changed, blocked: None };
+        let mut replace = TextReplacer { rules: &self.rules, verdicts, changed: &mut changed, blocked: None };
         let mut out = String::with_capacity(events.len());
         for line in events.split_inclusive('\n') {
             let Some(data) = line.strip_prefix("data:").map(str::trim) else {
                 out.push_str(line);
                 continue;
             };
-            let new = strings::look_at_event(data, &stream::pieces(self.wire, data).pieces, &mut replace);
+            let new = strings::visit_event(data, &stream::find_chunks(self.wire, data).pieces, &mut replace);
             match new {
                 Some(new) => out.extend(["data: ", &new, "\n"]),
                 None => out.push_str(line),
             }
         }
         if let Some(rule) = replace.blocked {
-            return Err(Blocked { rule: self.rules.scanner.name(rule).clone() });
+            return Err(BlockReason { rule: self.rules.scanner.name(rule).clone() });
         }
-        self.ends.pass(out.into())
+        self.ends.screen_events(out.into())
     }
 
     /// Converts events to the framing that the client requested.
-    fn framed(&mut self, events: Bytes, is_last: bool) -> Bytes {
+    fn frame_events(&mut self, events: Bytes, is_last: bool) -> Bytes {
         let Some(framing) = &mut self.framing else { return events };
         let mut out = Vec::with_capacity(events.len());
         for data in String::from_utf8_lossy(&events).lines().filter_map(|line| line.strip_prefix("data:")) {
-            framing.put(&mut out, data.trim());
+            framing.write_element(&mut out, data.trim());
         }
         if is_last {
             framing.end(&mut out);
@@ -172,12 +176,12 @@ impl OutsideStream {
     }
 
     /// Ends the stream because a rule blocked it or a guardrail was unavailable. Returns the final events.
-    fn end(&mut self, why: Result<Blocked, Error>) -> Bytes {
+    fn end(&mut self, why: Result<BlockReason, Error>) -> Bytes {
         self.inner = None;
         match why {
             Ok(blocked) => {
                 tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
-                self.ends.blocked(&blocked, 0).into()
+                self.ends.finish_blocked(&blocked, 0).into()
             }
             Err(error) => envelope::event(&error, self.wire.family(), self.id).into(),
         }
@@ -185,22 +189,22 @@ impl OutsideStream {
 }
 
 /// A visitor that collects the texts in events.
-struct Gather<'a> {
-    texts: &'a mut BTreeMap<Lane, String>,
+struct EventTextCollector<'a> {
+    texts: &'a mut BTreeMap<TextId, String>,
     whole: &'a mut BTreeSet<String>,
 }
 
-impl Look for Gather<'_> {
-    fn text(&mut self, _: &Place<'_>, text: &str) -> Option<String> {
+impl TextVisitor for EventTextCollector<'_> {
+    fn visit_text(&mut self, _: &TextContext<'_>, text: &str) -> Option<String> {
         if text.contains(char::is_alphanumeric) {
             self.whole.insert(text.to_owned());
         }
         None
     }
 
-    fn unreadable(&mut self) {}
+    fn visit_unreadable(&mut self) {}
 
-    fn piece(&mut self, lane: Lane, piece: &str) -> Option<String> {
+    fn visit_chunk(&mut self, lane: TextId, piece: &str) -> Option<String> {
         self.texts.entry(lane).or_default().push_str(piece);
         None
     }
@@ -208,18 +212,18 @@ impl Look for Gather<'_> {
 
 /// A visitor that replaces the first chunk of each changed text with the whole new text, and empties the remaining
 /// chunks.
-struct Replace<'a> {
-    rules: &'a AnswerRules,
+struct TextReplacer<'a> {
+    rules: &'a ResponseRules,
     verdicts: &'a Verdicts,
-    changed: &'a mut BTreeMap<Lane, String>,
+    changed: &'a mut BTreeMap<TextId, String>,
     blocked: Option<u16>,
 }
 
-impl Look for Replace<'_> {
-    fn text(&mut self, _: &Place<'_>, text: &str) -> Option<String> {
+impl TextVisitor for TextReplacer<'_> {
+    fn visit_text(&mut self, _: &TextContext<'_>, text: &str) -> Option<String> {
         // A complete text was already streamed in chunks and counted then, except for tool arguments in some API
         // formats.
-        match self.rules.outside(text, self.verdicts, &mut Findings::default()) {
+        match self.rules.apply_verdicts(text, self.verdicts, &mut Findings::default()) {
             Ok(new) => (new != text).then(|| new.into_owned()),
             Err(rule) => {
                 self.blocked.get_or_insert(rule);
@@ -228,14 +232,14 @@ impl Look for Replace<'_> {
         }
     }
 
-    fn unreadable(&mut self) {}
+    fn visit_unreadable(&mut self) {}
 
-    fn piece(&mut self, lane: Lane, _: &str) -> Option<String> {
+    fn visit_chunk(&mut self, lane: TextId, _: &str) -> Option<String> {
         self.changed.get_mut(&lane).map(std::mem::take)
     }
 }
 
-impl http_body::Body for OutsideStream {
+impl http_body::Body for ExternalFilterStream {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -251,23 +255,23 @@ impl http_body::Body for OutsideStream {
                     Err(error) => this.end(Err(error)),
                 };
                 // If the upstream has ended, this segment contained its last events, so the attempt can complete.
-                this.late_end.end(&mut this.findings);
+                this.late_end.complete(&mut this.findings);
                 let is_last = this.inner.is_none();
-                let out = this.framed(out, is_last);
+                let out = this.frame_events(out, is_last);
                 if !out.is_empty() {
                     return Poll::Ready(Some(Ok(Frame::data(out))));
                 }
             }
             let Some(inner) = &mut this.inner else {
-                this.late_end.end(&mut this.findings);
-                let end = this.framed(Bytes::new(), true);
+                this.late_end.complete(&mut this.findings);
+                let end = this.frame_events(Bytes::new(), true);
                 return Poll::Ready((!end.is_empty()).then(|| Ok(Frame::data(end))));
             };
             match ready!(Pin::new(inner).poll_frame(cx)) {
                 None => {
                     this.inner = None;
                     if !this.events.is_empty() {
-                        this.ask();
+                        this.start_check();
                     }
                 }
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
@@ -278,8 +282,8 @@ impl http_body::Body for OutsideStream {
                         // Keepalives are forwarded immediately.
                         return Poll::Ready(Some(Ok(Frame::data(data))));
                     }
-                    if this.take(&events) {
-                        this.ask();
+                    if this.buffer_events(&events) {
+                        this.start_check();
                     }
                 }
             }
@@ -287,10 +291,10 @@ impl http_body::Body for OutsideStream {
     }
 }
 
-impl Drop for OutsideStream {
+impl Drop for ExternalFilterStream {
     fn drop(&mut self) {
         // Drop the relay first, because dropping it ends the attempt.
         self.inner = None;
-        self.late_end.end(&mut self.findings);
+        self.late_end.complete(&mut self.findings);
     }
 }

@@ -10,7 +10,7 @@ use store::db::sql::sql;
 
 /// The grouping of a match report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FoundBy {
+pub enum MatchGrouping {
     /// Matches are grouped by API key.
     Key,
     /// Matches are grouped by team.
@@ -22,28 +22,28 @@ pub enum FoundBy {
 /// # Errors
 ///
 /// Returns an error if the database is unavailable.
-pub async fn found_by(
+pub async fn counts_by_group(
     database: &Database,
     hours: Range<u64>,
-    by: FoundBy,
+    by: MatchGrouping,
 ) -> Result<Vec<(Option<String>, RuleCount)>, sqlx::Error> {
     // Later attempts of a request repeat its matches, so they are excluded. Their IDs contain a period.
     let query = sql(match by {
-        FoundBy::Key => {
+        MatchGrouping::Key => {
             "SELECT e.findings, e.n, (SELECT name FROM api_keys WHERE id = e.key_id) AS name FROM (SELECT findings, key_id, count(*) AS n \
              FROM usage_entries WHERE started_at >= $1 AND started_at < $2 AND findings IS NOT NULL AND request_id NOT LIKE '%.%' \
              GROUP BY findings, key_id) AS e"
         }
-        FoundBy::Team => {
+        MatchGrouping::Team => {
             "SELECT e.findings, e.n, (SELECT name FROM teams WHERE id = e.team_id) AS name FROM (SELECT findings, team_id, count(*) AS n \
              FROM usage_entries WHERE started_at >= $1 AND started_at < $2 AND findings IS NOT NULL AND request_id NOT LIKE '%.%' \
              GROUP BY findings, team_id) AS e"
         }
     });
     let mut all: BTreeMap<(Option<String>, String, String), [u64; 2]> = BTreeMap::new();
-    for row in database.all(query.bind(hours.start * HOUR_US).bind(hours.end.saturating_mul(HOUR_US))).await? {
+    for row in database.fetch_all(query.bind(hours.start * HOUR_US).bind(hours.end.saturating_mul(HOUR_US))).await? {
         let findings = row.text("findings")?;
-        let requests = row.whole("n")?;
+        let requests = row.unsigned("n")?;
         let name = row.optional_text("name")?;
         // Parse the text form of `Findings`: `email=redact:2 card=monitor:1`.
         for part in findings.split(' ') {

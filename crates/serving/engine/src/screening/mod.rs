@@ -16,14 +16,14 @@ pub(crate) mod services;
 mod streams;
 
 pub use call::CallFindings;
-pub use deferred_completion::LateEnd;
-pub use external_filters::Outside;
-pub use external_stream::OutsideStream;
+pub use deferred_completion::DeferredCompletion;
+pub use external_filters::ExternalFilters;
+pub use external_stream::ExternalFilterStream;
 pub use findings::Findings;
-pub use requests::{Screen, screen};
-pub use responses::{AnswerRules, Unscreened};
+pub use requests::{RequestScreen, screen};
+pub use responses::{ResponseRules, ScreeningError};
 pub use services::{Match, NamesModel};
-pub use streams::AnswerStream;
+pub use streams::StreamScreener;
 
 use firewall::rules::{BadRule, RuleSet};
 use firewall::scan::Scanner;
@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 /// The guardrail rules in the form that nodes exchange. `Debug` does not show the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Document {
+pub struct RulesDocument {
     /// The version, which increases by one with each change.
     pub number: u64,
     /// The secret used for placeholders and stored conversations. It is created with the first document and never
@@ -47,7 +47,7 @@ pub struct Document {
     pub before: Option<RuleSet>,
 }
 
-impl fmt::Debug for Document {
+impl fmt::Debug for RulesDocument {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Document").field("number", &self.number).finish_non_exhaustive()
     }
@@ -56,16 +56,16 @@ impl fmt::Debug for Document {
 /// The guardrail state of this node.
 #[derive(Debug, Default)]
 pub struct Firewall {
-    in_force: RwLock<Arc<InForce>>,
+    in_force: RwLock<Arc<ActiveRules>>,
     /// Masked examples of recent matches.
     pub examples: Arc<examples::Examples>,
 }
 
 /// A snapshot of the rules that are in effect.
 #[derive(Debug, Default)]
-pub struct InForce {
+pub struct ActiveRules {
     /// The rules document, or `None` if no rules have been set yet.
-    pub document: Option<Document>,
+    pub document: Option<RulesDocument>,
     /// The compiled rules, or `None` if no rule is active.
     scanner: Option<Arc<Scanner>>,
     /// Whether the cluster has newer rules that this node has not received yet, and some of them block or redact.
@@ -78,32 +78,32 @@ impl Firewall {
     /// # Errors
     ///
     /// Returns an error that names the rule that cannot be compiled. The previous rules then stay in effect.
-    pub fn put(&self, document: Document) -> Result<(), BadRule> {
+    pub fn activate(&self, document: RulesDocument) -> Result<(), BadRule> {
         document.rules.check()?;
         let scanner = if document.rules.is_idle() { None } else { Some(Arc::new(Scanner::new(&document.rules)?)) };
-        self.replace(InForce { document: Some(document), scanner, is_behind: false });
+        self.replace(ActiveRules { document: Some(document), scanner, is_behind: false });
         Ok(())
     }
 
     /// Records whether this node is missing newer rules that the cluster has.
-    pub fn set_behind(&self, is_behind: bool) {
-        let now = self.now();
+    pub fn set_stale(&self, is_behind: bool) {
+        let now = self.active_rules();
         if now.is_behind != is_behind {
-            self.replace(InForce { document: now.document.clone(), scanner: now.scanner.clone(), is_behind });
+            self.replace(ActiveRules { document: now.document.clone(), scanner: now.scanner.clone(), is_behind });
         }
     }
 
     /// Returns the version of the active rules, or 0 if there are none.
     pub fn version(&self) -> u64 {
-        self.now().document.as_ref().map_or(0, |document| document.number)
+        self.active_rules().document.as_ref().map_or(0, |document| document.number)
     }
 
     /// Returns the rules that are currently in effect.
-    pub fn now(&self) -> Arc<InForce> {
+    pub fn active_rules(&self) -> Arc<ActiveRules> {
         self.in_force.read().clone()
     }
 
-    fn replace(&self, in_force: InForce) {
+    fn replace(&self, in_force: ActiveRules) {
         *self.in_force.write() = Arc::new(in_force);
     }
 }

@@ -1,15 +1,15 @@
 //! Applies guardrails to responses, and restores the values that were redacted from the request.
 
-use super::external_filters::{Outcome, Outside, Verdicts, texts};
+use super::external_filters::{ExternalFilters, Outcome, Verdicts, collect_texts};
 use super::findings::Findings;
-use super::requests::Blocked;
+use super::requests::BlockReason;
 use crate::error::Error;
-use dialects::strings::{self, Look, Place};
-use firewall::placeholder::StandIns;
-use firewall::response_filter::{AnswerText, Goes, Step};
+use dialects::strings::{self, TextContext, TextVisitor};
+use firewall::placeholder::Placeholders;
+use firewall::response_filter::{FilterEvent, ResponseFilter, TextDestination};
 use firewall::rules::Mode;
 use firewall::scan::{Modes, Scanner};
-use firewall::text_stream::joined;
+use firewall::text_stream::merge_overlaps;
 use futures_util::future::BoxFuture;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,25 +17,25 @@ use std::sync::Arc;
 
 /// The guardrail settings that apply to the response to one request.
 #[derive(Debug)]
-pub struct AnswerRules {
+pub struct ResponseRules {
     pub(crate) scanner: Arc<Scanner>,
     pub(crate) modes: Modes,
     /// The values that were redacted from the request, with their placeholders.
-    pub(crate) values: StandIns,
+    pub(crate) values: Placeholders,
     pub(crate) trusted_tools: BTreeSet<String>,
     /// Whether the client is a coding agent, in which case all of its tools are trusted.
     pub(crate) is_of_agent: bool,
     /// The external guardrails that check the response.
-    pub outside: Option<Outside>,
+    pub outside: Option<ExternalFilters>,
 }
 
-impl AnswerRules {
+impl ResponseRules {
     /// Returns an empty set of rules with no redacted values.
     pub(super) fn none() -> Self {
         Self {
             scanner: Arc::default(),
             modes: Arc::default(),
-            values: StandIns::default(),
+            values: Placeholders::default(),
             trusted_tools: BTreeSet::new(),
             is_of_agent: false,
             outside: None,
@@ -43,20 +43,20 @@ impl AnswerRules {
     }
 
     /// Returns whether any rule can modify or block the response.
-    pub(crate) fn acts(&self) -> bool {
-        self.modes.iter().any(|mode| mode.acts())
+    pub(crate) fn can_modify_or_block(&self) -> bool {
+        self.modes.iter().any(|mode| mode.is_enforcing())
     }
 
     /// Returns the destination of a response text: a signed reasoning block, a tool or the client.
-    pub(super) fn goes(&self, is_thought: bool, tool: Option<&str>) -> Goes {
+    pub(super) fn destination(&self, is_thought: bool, tool: Option<&str>) -> TextDestination {
         match tool {
-            _ if is_thought => Goes::Sealed,
-            Some(tool) => Goes::ToTool { is_trusted: self.is_of_agent || self.trusted_tools.contains(tool) },
-            None => Goes::ToClient,
+            _ if is_thought => TextDestination::Sealed,
+            Some(tool) => TextDestination::ToTool { is_trusted: self.is_of_agent || self.trusted_tools.contains(tool) },
+            None => TextDestination::ToClient,
         }
     }
 
-    pub(super) fn note(&self, rule: u16, findings: &mut Findings) {
+    pub(super) fn record_match(&self, rule: u16, findings: &mut Findings) {
         findings.add(self.scanner.name(rule), self.modes[usize::from(rule)]);
     }
 
@@ -64,52 +64,52 @@ impl AnswerRules {
     ///
     /// # Errors
     ///
-    /// Returns [`Unscreened::Blocked`] with the rule's name if a rule blocks the response.
+    /// Returns [`ScreeningError::BlockReason`] with the rule's name if a rule blocks the response.
     pub fn screen<'a>(
         &'a self,
         body: &'a str,
         findings: &'a mut Findings,
-    ) -> BoxFuture<'a, Result<Option<String>, Unscreened>> {
+    ) -> BoxFuture<'a, Result<Option<String>, ScreeningError>> {
         Box::pin(async move {
             let verdicts = match &self.outside {
-                Some(outside) => outside.ask((&self.scanner, &self.modes), true, texts(body)).await?,
+                Some(outside) => outside.check((&self.scanner, &self.modes), true, collect_texts(body)).await?,
                 None => Verdicts::default(),
             };
-            Ok(self.whole(body, &verdicts, findings)?)
+            Ok(self.screen_with_verdicts(body, &verdicts, findings)?)
         })
     }
 
     /// Screens a complete response for which the verdicts of external guardrails are already available.
-    pub(super) fn whole(
+    pub(super) fn screen_with_verdicts(
         &self,
         body: &str,
         verdicts: &Verdicts,
         findings: &mut Findings,
-    ) -> Result<Option<String>, Blocked> {
-        let mut look = WholeLook { rules: self, verdicts, findings, blocked: None };
-        let changed = strings::look(body, &mut look);
+    ) -> Result<Option<String>, BlockReason> {
+        let mut look = ResponseVisitor { rules: self, verdicts, findings, blocked: None };
+        let changed = strings::visit(body, &mut look);
         match look.blocked {
-            Some(rule) => Err(Blocked { rule: self.scanner.name(rule).clone() }),
+            Some(rule) => Err(BlockReason { rule: self.scanner.name(rule).clone() }),
             None => Ok(changed),
         }
     }
 
     /// Applies the verdicts of external guardrails to a text. Returns the redacted text, or the rule that blocks it.
-    pub(super) fn outside<'a>(
+    pub(super) fn apply_verdicts<'a>(
         &self,
         text: &'a str,
         verdicts: &Verdicts,
         findings: &mut Findings,
     ) -> Result<Cow<'a, str>, u16> {
         let own = (&*self.scanner, &self.modes);
-        match verdicts.of(text, own, findings) {
+        match verdicts.outcome_for(text, own, findings) {
             Outcome::Blocked(rule) => Err(rule),
             Outcome::Text { changed: Some(changed), .. } => Ok(Cow::Owned(changed.as_ref().to_owned())),
             Outcome::Text { found, .. } if found.is_empty() => Ok(Cow::Borrowed(text)),
             Outcome::Text { found, kinds, .. } => {
                 let others = self.scanner.find(&self.modes, text, "");
                 let mut edits = Vec::new();
-                for (at, rule) in joined(&found, &self.modes) {
+                for (at, rule) in merge_overlaps(&found, &self.modes) {
                     if others.iter().any(|other| other.at.start < at.end && at.start < other.at.end) {
                         continue;
                     }
@@ -117,9 +117,9 @@ impl AnswerRules {
                         return Err(rule);
                     }
                     let kind = kinds.iter().find(|(start, _)| *start == at.start).map_or("found", |(_, kind)| kind);
-                    edits.push((at.clone(), self.values.in_answer(kind, &text[at])));
+                    edits.push((at.clone(), self.values.response_replacement(kind, &text[at])));
                 }
-                Ok(Cow::Owned(strings::replaced(text, &edits)))
+                Ok(Cow::Owned(strings::apply_edits(text, &edits)))
             }
         }
     }
@@ -127,78 +127,78 @@ impl AnswerRules {
 
 /// The reason that a response is withheld from the client.
 #[derive(Debug)]
-pub enum Unscreened {
+pub enum ScreeningError {
     /// A rule blocked the response.
-    Blocked(Blocked),
+    Blocked(BlockReason),
     /// The response could not be checked.
     Unknown(Error),
 }
 
-impl From<Blocked> for Unscreened {
-    fn from(blocked: Blocked) -> Self {
+impl From<BlockReason> for ScreeningError {
+    fn from(blocked: BlockReason) -> Self {
         Self::Blocked(blocked)
     }
 }
 
-impl From<Error> for Unscreened {
+impl From<Error> for ScreeningError {
     fn from(error: Error) -> Self {
         Self::Unknown(error)
     }
 }
 
-impl From<Unscreened> for Error {
-    fn from(why: Unscreened) -> Self {
+impl From<ScreeningError> for Error {
+    fn from(why: ScreeningError) -> Self {
         match why {
-            Unscreened::Blocked(blocked) => blocked.into(),
-            Unscreened::Unknown(error) => error,
+            ScreeningError::Blocked(blocked) => blocked.into(),
+            ScreeningError::Unknown(error) => error,
         }
     }
 }
 
 /// A visitor that screens complete, non-streamed texts.
-pub(super) struct WholeLook<'a> {
-    pub(super) rules: &'a AnswerRules,
+pub(super) struct ResponseVisitor<'a> {
+    pub(super) rules: &'a ResponseRules,
     pub(super) verdicts: &'a Verdicts,
     pub(super) findings: &'a mut Findings,
     pub(super) blocked: Option<u16>,
 }
 
-impl Look for WholeLook<'_> {
-    fn text(&mut self, place: &Place<'_>, text: &str) -> Option<String> {
+impl TextVisitor for ResponseVisitor<'_> {
+    fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
         let Self { rules, verdicts, findings, blocked } = self;
-        let screened = match rules.outside(text, verdicts, findings) {
+        let screened = match rules.apply_verdicts(text, verdicts, findings) {
             Ok(screened) => screened,
             Err(rule) => {
                 blocked.get_or_insert(rule);
                 return None;
             }
         };
-        if rules.values.is_empty() && !rules.acts() {
+        if rules.values.is_empty() && !rules.can_modify_or_block() {
             // Nothing can change the text, so only count the matches.
             rules
                 .scanner
                 .find(&rules.modes, &screened, &place.member)
                 .iter()
-                .for_each(|found| rules.note(found.rule, findings));
+                .for_each(|found| rules.record_match(found.rule, findings));
             return (screened != text).then(|| screened.into_owned());
         }
-        let goes = rules.goes(place.thought.is_some(), place.tool.as_deref());
-        let mut answer = AnswerText::new(rules.scanner.clone(), rules.modes.clone(), goes);
+        let goes = rules.destination(place.thought.is_some(), place.tool.as_deref());
+        let mut answer = ResponseFilter::new(rules.scanner.clone(), rules.modes.clone(), goes);
         let mut out = String::new();
         let mut is_changed = screened != text;
-        let mut write = |step: Step<'_>| match step {
-            Step::Same(text) => out.push_str(text),
-            Step::Other { text, .. } => {
+        let mut write = |step: FilterEvent<'_>| match step {
+            FilterEvent::Same(text) => out.push_str(text),
+            FilterEvent::Other { text, .. } => {
                 is_changed = true;
                 out.push_str(text);
             }
-            Step::Found(rule) => rules.note(rule, findings),
-            Step::Blocked(rule) => _ = blocked.get_or_insert(rule),
+            FilterEvent::Found(rule) => rules.record_match(rule, findings),
+            FilterEvent::Blocked(rule) => _ = blocked.get_or_insert(rule),
         };
         answer.push(&rules.values, &screened, &place.member, &mut write);
         answer.finish(&rules.values, &place.member, &mut write);
         is_changed.then_some(out)
     }
 
-    fn unreadable(&mut self) {}
+    fn visit_unreadable(&mut self) {}
 }

@@ -5,25 +5,25 @@
 
 use super::external_filters::Verdicts;
 use super::findings::Findings;
-use super::requests::Blocked;
-use super::responses::{AnswerRules, WholeLook};
+use super::requests::BlockReason;
+use super::responses::{ResponseRules, ResponseVisitor};
 use bytes::Bytes;
 use dialects::Wire;
-use dialects::strings::stream::{self, Ends, Lane, What};
-use dialects::strings::{self, Look, Place};
-use firewall::json_filter::JsonText;
-use firewall::response_filter::{AnswerText, Step};
+use dialects::strings::stream::{self, EndedTexts, TextId, TextKind};
+use dialects::strings::{self, TextContext, TextVisitor};
+use firewall::json_filter::JsonFilter;
+use firewall::response_filter::{FilterEvent, ResponseFilter};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The screening state of one streamed response.
 #[derive(Debug)]
-pub struct AnswerStream {
-    rules: Arc<AnswerRules>,
+pub struct StreamScreener {
+    rules: Arc<ResponseRules>,
     wire: Wire,
     /// Whether the stream is a JSON array instead of server-sent events.
     is_array: bool,
-    lanes: BTreeMap<Lane, OpenText>,
+    lanes: BTreeMap<TextId, OpenText>,
     /// The names of the tools being called, by choice and part.
     tools: BTreeMap<(u64, u64), String>,
     /// The number of events that were inserted, by which later sequence numbers must be shifted.
@@ -52,12 +52,12 @@ struct OpenText {
 
 #[derive(Debug)]
 enum Text {
-    Plain(AnswerText),
-    Json(JsonText),
+    Plain(ResponseFilter),
+    Json(JsonFilter),
 }
 
-impl AnswerStream {
-    pub fn new(rules: Arc<AnswerRules>, wire: Wire, is_array: bool) -> Self {
+impl StreamScreener {
+    pub fn new(rules: Arc<ResponseRules>, wire: Wire, is_array: bool) -> Self {
         Self {
             rules,
             wire,
@@ -78,25 +78,25 @@ impl AnswerStream {
     ///
     /// # Errors
     ///
-    /// Returns an error that names the rule that blocks the stream. [`AnswerStream::blocked`] then returns the final
+    /// Returns an error that names the rule that blocks the stream. [`StreamScreener::finish_blocked`] then returns the final
     /// events.
-    pub fn pass(&mut self, events: Bytes) -> Result<Bytes, Blocked> {
+    pub fn screen_events(&mut self, events: Bytes) -> Result<Bytes, BlockReason> {
         let Ok(text) = std::str::from_utf8(&events) else { return Ok(events) };
         let mut out = String::with_capacity(text.len() + 64);
-        let outcome = self.pass_each(text, &mut out);
+        let outcome = self.screen_each(text, &mut out);
         if outcome.is_err() {
             self.before = std::mem::take(&mut out);
         }
         outcome.map(|()| out.into())
     }
 
-    fn pass_each(&mut self, text: &str, out: &mut String) -> Result<(), Blocked> {
+    fn screen_each(&mut self, text: &str, out: &mut String) -> Result<(), BlockReason> {
         if self.is_array {
             let mut from = 0;
-            for at in objects(text) {
+            for at in object_ranges(text) {
                 out.push_str(&text[from..at.start]);
                 let mut added = Vec::new();
-                let event = self.event(&text[at.clone()], &mut added);
+                let event = self.screen_event(&text[at.clone()], &mut added);
                 added.iter().for_each(|event| out.extend([event, ",\r\n"]));
                 out.push_str(event?.as_deref().unwrap_or(&text[at.clone()]));
                 from = at.end;
@@ -105,9 +105,9 @@ impl AnswerStream {
             return Ok(());
         }
         for event in split(text) {
-            let data = data_of(event);
+            let data = event_data(event);
             let mut added = Vec::new();
-            let changed = if data.is_empty() { Ok(None) } else { self.event(&data, &mut added) };
+            let changed = if data.is_empty() { Ok(None) } else { self.screen_event(&data, &mut added) };
             added.iter().for_each(|event| self.write(event, out));
             match changed? {
                 None => out.push_str(event),
@@ -125,11 +125,11 @@ impl AnswerStream {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`AnswerStream::pass`].
-    pub fn finish(&mut self) -> Result<String, Blocked> {
+    /// Returns the same errors as [`StreamScreener::screen_events`].
+    pub fn finish(&mut self) -> Result<String, BlockReason> {
         let mut added = Vec::new();
         let mut out = String::new();
-        self.end_texts(&[], Ends::All, &mut added)?;
+        self.flush_texts(&[], EndedTexts::All, &mut added)?;
         for event in &added {
             if self.is_array { out.extend([",\r\n", event]) } else { self.write(event, &mut out) }
         }
@@ -137,20 +137,20 @@ impl AnswerStream {
     }
 
     /// Returns the response rules if external guardrails check this response.
-    pub fn outside(&self) -> Option<Arc<AnswerRules>> {
+    pub fn external_rules(&self) -> Option<Arc<ResponseRules>> {
         self.rules.outside.is_some().then(|| self.rules.clone())
     }
 
     /// Screens the assembled response of a stream, so that it matches what the client received.
     ///
     /// Returns `None` if a rule would block it, and `Some(None)` if it is unchanged.
-    pub fn whole(&self, response: &str) -> Option<Option<String>> {
-        self.rules.whole(response, &Verdicts::default(), &mut Findings::default()).ok()
+    pub fn screen_assembled(&self, response: &str) -> Option<Option<String>> {
+        self.rules.screen_with_verdicts(response, &Verdicts::default(), &mut Findings::default()).ok()
     }
 
     /// Returns the final output of a stream that a rule blocked: the content before the match, followed by an ending in
     /// the client's API format.
-    pub fn blocked(&mut self, by: &Blocked, written: u64) -> String {
+    pub fn finish_blocked(&mut self, by: &BlockReason, written: u64) -> String {
         let mut choices: Vec<u64> = self.lanes.keys().map(|lane| lane.choice).chain([0]).collect();
         choices.sort_unstable();
         choices.dedup();
@@ -159,7 +159,8 @@ impl AnswerStream {
         if self.wire.family().vendor().takes_comments {
             out.extend([": firewall_blocked ", &by.rule, "\n\n"]);
         }
-        let end = stream::filtered(self.wire, &self.last, self.open, &choices, self.begun.as_deref(), written);
+        let end =
+            stream::content_filter_events(self.wire, &self.last, self.open, &choices, self.begun.as_deref(), written);
         for (name, data) in end {
             if self.is_array {
                 // The comma before the withheld event may already have been written.
@@ -198,23 +199,23 @@ impl AnswerStream {
 
     /// Screens the data of one event. Returns the replacement data if it changed, and appends any events that must
     /// precede it to `added`.
-    fn event(&mut self, event: &str, added: &mut Vec<String>) -> Result<Option<String>, Blocked> {
+    fn screen_event(&mut self, event: &str, added: &mut Vec<String>) -> Result<Option<String>, BlockReason> {
         if !event.starts_with('{') {
-            self.end_texts(&[], Ends::All, added)?;
+            self.flush_texts(&[], EndedTexts::All, added)?;
             return Ok(None);
         }
-        let found = stream::pieces(self.wire, event);
+        let found = stream::find_chunks(self.wire, event);
         // Some servers send an empty chunk for one text along with each chunk of another. That must not end any text.
         let says = !found.tools.is_empty() || found.pieces.iter().any(|(at, _)| at.len() > 2);
         for (choice, part, name) in found.tools {
             self.tools.insert((choice, part), name);
         }
         if self.begun.is_none() {
-            self.begun = stream::begun(self.wire, event);
+            self.begun = stream::initial_response(self.wire, event);
         }
-        let lanes: Vec<Lane> = found.pieces.iter().map(|(_, lane)| *lane).collect();
-        if says || found.ends != Ends::Others {
-            self.end_texts(&lanes, found.ends, added)?;
+        let lanes: Vec<TextId> = found.pieces.iter().map(|(_, lane)| *lane).collect();
+        if says || found.ends != EndedTexts::Others {
+            self.flush_texts(&lanes, found.ends, added)?;
         }
         self.has_pieces |= !lanes.is_empty();
         let rules = self.rules.clone();
@@ -222,24 +223,24 @@ impl AnswerStream {
         let mut repeated = Findings::default();
         let is_repeated = self.wire == Wire::Responses && self.has_pieces && lanes.is_empty();
         let findings = if is_repeated { &mut repeated } else { &mut self.findings };
-        let mut look = EventLook {
-            whole: WholeLook { rules: &rules, verdicts: &none, findings, blocked: None },
+        let mut look = EventVisitor {
+            whole: ResponseVisitor { rules: &rules, verdicts: &none, findings, blocked: None },
             lanes: &mut self.lanes,
             tools: &self.tools,
             ends: found.ends,
             event,
         };
-        let mut changed = strings::look_at_event(event, &found.pieces, &mut look);
+        let mut changed = strings::visit_event(event, &found.pieces, &mut look);
         let blocked = look.whole.blocked;
         if let Some(rule) = blocked {
-            return Err(Blocked { rule: rules.scanner.name(rule).clone() });
+            return Err(BlockReason { rule: rules.scanner.name(rule).clone() });
         }
-        if changed.is_some() && rules.acts() {
-            changed = changed.map(|event| stream::without_probabilities(self.wire, &event).unwrap_or(event));
+        if changed.is_some() && rules.can_modify_or_block() {
+            changed = changed.map(|event| stream::strip_logprobs(self.wire, &event).unwrap_or(event));
         }
         let said = changed.as_deref().unwrap_or(event);
         if self.added > 0
-            && let Some((at, number)) = stream::number(self.wire, said)
+            && let Some((at, number)) = stream::sequence_number(self.wire, said)
         {
             let number = (number + self.added).to_string();
             changed = Some([&said[..at.start], &number, &said[at.end..]].concat());
@@ -254,37 +255,37 @@ impl AnswerStream {
 
     /// Flushes the texts that will receive no more chunks, except the lanes in `but`, which the current event
     /// continues.
-    fn end_texts(&mut self, but: &[Lane], ends: Ends, added: &mut Vec<String>) -> Result<(), Blocked> {
-        let is_over = |lane: &Lane| {
+    fn flush_texts(&mut self, but: &[TextId], ends: EndedTexts, added: &mut Vec<String>) -> Result<(), BlockReason> {
+        let is_over = |lane: &TextId| {
             !but.contains(lane)
                 && match ends {
-                    Ends::All => true,
-                    Ends::Choice(choice) => lane.choice == choice,
-                    Ends::Others => but.iter().any(|other| other.choice == lane.choice),
+                    EndedTexts::All => true,
+                    EndedTexts::Choice(choice) => lane.choice == choice,
+                    EndedTexts::Others => but.iter().any(|other| other.choice == lane.choice),
                 }
         };
-        let over: Vec<Lane> = self.lanes.keys().copied().filter(is_over).collect();
+        let over: Vec<TextId> = self.lanes.keys().copied().filter(is_over).collect();
         for lane in over {
             let Some(mut open) = self.lanes.remove(&lane) else { continue };
             let none = Verdicts::default();
             let mut look =
-                WholeLook { rules: &self.rules, verdicts: &none, findings: &mut self.findings, blocked: None };
-            let rest = open.text.go_on(None, &mut look);
+                ResponseVisitor { rules: &self.rules, verdicts: &none, findings: &mut self.findings, blocked: None };
+            let rest = open.text.feed(None, &mut look);
             if let Some(rule) = look.blocked {
-                return Err(Blocked { rule: self.rules.scanner.name(rule).clone() });
+                return Err(BlockReason { rule: self.rules.scanner.name(rule).clone() });
             }
             if rest.is_empty() {
                 continue;
             }
-            let mut event = stream::rest(self.wire, &open.event, lane, &rest);
-            if self.rules.acts() {
+            let mut event = stream::remainder_event(self.wire, &open.event, lane, &rest);
+            if self.rules.can_modify_or_block() {
                 // The event is a copy of an earlier one, whose token probabilities could reveal a redacted value.
-                event = stream::without_probabilities(self.wire, &event).unwrap_or(event);
+                event = stream::strip_logprobs(self.wire, &event).unwrap_or(event);
             }
-            if let Some((at, _)) = stream::number(self.wire, &event) {
+            if let Some((at, _)) = stream::sequence_number(self.wire, &event) {
                 // The inserted event takes the current event's sequence number, and the current event gets the next
                 // one.
-                let last = stream::number(self.wire, &self.last).map_or(0, |(_, number)| number + 1);
+                let last = stream::sequence_number(self.wire, &self.last).map_or(0, |(_, number)| number + 1);
                 event.replace_range(at, &last.to_string());
                 self.last.clone_from(&event);
             }
@@ -297,14 +298,14 @@ impl AnswerStream {
 
 impl Text {
     /// Processes the next chunk, or the end of the text if `piece` is `None`. Returns the text to forward.
-    fn go_on(&mut self, piece: Option<&str>, look: &mut WholeLook<'_>) -> String {
-        let WholeLook { rules, findings, blocked, .. } = look;
+    fn feed(&mut self, piece: Option<&str>, look: &mut ResponseVisitor<'_>) -> String {
+        let ResponseVisitor { rules, findings, blocked, .. } = look;
         let mut out = String::new();
-        let mut write = |step: Step<'_>| match step {
+        let mut write = |step: FilterEvent<'_>| match step {
             // Nothing counts after a match that blocks the stream.
-            Step::Same(text) | Step::Other { text, .. } => out.push_str(text),
-            Step::Found(rule) => rules.note(rule, findings),
-            Step::Blocked(rule) => _ = blocked.get_or_insert(rule),
+            FilterEvent::Same(text) | FilterEvent::Other { text, .. } => out.push_str(text),
+            FilterEvent::Found(rule) => rules.record_match(rule, findings),
+            FilterEvent::Blocked(rule) => _ = blocked.get_or_insert(rule),
         };
         match (self, piece) {
             (Self::Plain(text), Some(piece)) => text.push(&rules.values, piece, "", &mut write),
@@ -316,42 +317,42 @@ impl Text {
     }
 }
 
-struct EventLook<'a> {
-    whole: WholeLook<'a>,
-    lanes: &'a mut BTreeMap<Lane, OpenText>,
+struct EventVisitor<'a> {
+    whole: ResponseVisitor<'a>,
+    lanes: &'a mut BTreeMap<TextId, OpenText>,
     tools: &'a BTreeMap<(u64, u64), String>,
-    ends: Ends,
+    ends: EndedTexts,
     event: &'a str,
 }
 
-impl Look for EventLook<'_> {
-    fn text(&mut self, place: &Place<'_>, text: &str) -> Option<String> {
-        self.whole.text(place, text)
+impl TextVisitor for EventVisitor<'_> {
+    fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
+        self.whole.visit_text(place, text)
     }
 
-    fn unreadable(&mut self) {}
+    fn visit_unreadable(&mut self) {}
 
-    fn piece(&mut self, lane: Lane, piece: &str) -> Option<String> {
+    fn visit_chunk(&mut self, lane: TextId, piece: &str) -> Option<String> {
         let rules = self.whole.rules;
         let open = self.lanes.entry(lane).or_insert_with(|| {
             let tool = match lane.what {
-                What::Arguments | What::Input => {
+                TextKind::Arguments | TextKind::Input => {
                     Some(self.tools.get(&(lane.choice, lane.part)).map_or("", String::as_str))
                 }
                 _ => None,
             };
-            let goes = rules.goes(lane.what == What::Thought, tool);
+            let goes = rules.destination(lane.what == TextKind::Thought, tool);
             let scanner = rules.scanner.clone();
             let modes = rules.modes.clone();
             let text = match lane.what {
-                What::Arguments => Text::Json(JsonText::new(scanner, modes, goes)),
-                _ => Text::Plain(AnswerText::new(scanner, modes, goes)),
+                TextKind::Arguments => Text::Json(JsonFilter::new(scanner, modes, goes)),
+                _ => Text::Plain(ResponseFilter::new(scanner, modes, goes)),
             };
             OpenText { text, event: String::new() }
         });
-        let mut said = open.text.go_on(Some(piece), &mut self.whole);
-        if self.ends == Ends::Choice(lane.choice) {
-            said.push_str(&open.text.go_on(None, &mut self.whole));
+        let mut said = open.text.feed(Some(piece), &mut self.whole);
+        if self.ends == EndedTexts::Choice(lane.choice) {
+            said.push_str(&open.text.feed(None, &mut self.whole));
             self.lanes.remove(&lane);
         } else {
             open.event.clear();
@@ -376,13 +377,13 @@ fn split(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn data_of(event: &str) -> String {
+fn event_data(event: &str) -> String {
     let lines = event.lines().filter_map(|line| line.strip_prefix("data:"));
     lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the byte ranges of the top-level objects in a fragment of a JSON array.
-fn objects(text: &str) -> Vec<std::ops::Range<usize>> {
+fn object_ranges(text: &str) -> Vec<std::ops::Range<usize>> {
     let mut found = Vec::new();
     let mut depth = 0_usize;
     let mut start = 0;

@@ -1,37 +1,37 @@
 //! Round-trip tests of guardrails on requests and streams in every API format.
 
 use super::*;
-use ::firewall::rules::{Finds, For, Mode, Rule, Unreadable, Whose};
+use ::firewall::rules::{Detector, Mode, Rule, RuleScope, RuleSubject, UnreadablePolicy};
 use bytes::Bytes;
 use dialects::chat::Event;
-use dialects::chat::{Block, Keep, Stop};
-use dialects::sse::{Judge, Scanner as Events};
-use dialects::{Meta, Reader, Wire, Writer};
+use dialects::chat::{Block, EventAction, StopReason};
+use dialects::sse::{EventInspector, Scanner as Events};
+use dialects::{Reader, ResponseMeta, Wire, Writer};
 use serde_json::{Value, json};
 
 const WIRES: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini];
-const WHOSE: Whose<'static> = Whose { key: [1; 16], team: None, model: ["m"; 3], other_models: &[] };
+const WHOSE: RuleSubject<'static> = RuleSubject { key: [1; 16], team: None, model: ["m"; 3], other_models: &[] };
 
 pub(super) fn firewall(rules: &[(&str, Mode)]) -> Firewall {
     let rule = |name: &str, mode| {
         let finds = match name {
-            "falcon" => Finds::Words { words: vec!["Falcon Nine".to_owned()] },
-            _ => Finds::BuiltIn,
+            "falcon" => Detector::Words { words: vec!["Falcon Nine".to_owned()] },
+            _ => Detector::BuiltIn,
         };
-        Rule { finds, modes: [(For::Cluster, mode)].into(), ..Rule::default() }
+        Rule { finds, modes: [(RuleScope::Cluster, mode)].into(), ..Rule::default() }
     };
     let rules = rules.iter().map(|&(name, mode)| (name.to_owned(), rule(name, mode))).collect();
-    let rules = RuleSet { rules, unreadable: Some(Unreadable::Pass), ..RuleSet::default() };
+    let rules = RuleSet { rules, unreadable: Some(UnreadablePolicy::Pass), ..RuleSet::default() };
     let firewall = Firewall::default();
-    firewall.put(Document { number: 1, secret: [7; 32], rules, before: None }).unwrap();
+    firewall.activate(RulesDocument { number: 1, secret: [7; 32], rules, before: None }).unwrap();
     firewall
 }
 
-fn look(firewall: &Firewall, wire: Wire, body: &Value) -> (Value, Option<Arc<AnswerRules>>, String) {
+fn look(firewall: &Firewall, wire: Wire, body: &Value) -> (Value, Option<Arc<ResponseRules>>, String) {
     let screen = firewall.screen(WHOSE).unwrap().unwrap();
     let mut findings = Findings::default();
     let text = body.to_string();
-    let screened = screen.look(wire, text.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap();
+    let screened = screen.scan(wire, text.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap();
     let body = serde_json::from_str(screened.body.as_deref().unwrap_or(&text)).unwrap();
     (body, screened.answer.map(Arc::new), findings.to_string())
 }
@@ -53,7 +53,7 @@ fn end_user_fields_get_placeholders_and_tool_arguments_are_unchanged() {
 
 /// Builds a stream in which the model outputs the chunks in `said` and calls a tool with the chunks in `arguments`.
 fn stream(wire: Wire, said: &[&str], arguments: &[&str]) -> String {
-    let meta = Meta {
+    let meta = ResponseMeta {
         id: "1".to_owned(),
         created_s: 1,
         model: "m".to_owned(),
@@ -72,8 +72,8 @@ fn stream(wire: Wire, said: &[&str], arguments: &[&str]) -> String {
         events.push(Event::Open(Block::Tool { id: "c1".to_owned(), name: "mail".to_owned() }));
         events.extend(arguments.iter().map(|&piece| Event::Delta(piece.to_owned())));
     }
-    events.push(Event::Stop(if arguments.is_empty() { Stop::End } else { Stop::Tool }));
-    events.into_iter().for_each(|event| writer.event(event, &mut out));
+    events.push(Event::Stop(if arguments.is_empty() { StopReason::End } else { StopReason::Tool }));
+    events.into_iter().for_each(|event| writer.write_event(event, &mut out));
     writer.end(&mut out);
     String::from_utf8(out).unwrap()
 }
@@ -83,13 +83,13 @@ struct Client {
     reader: Reader,
     is_tool: bool,
     texts: [String; 2],
-    stop: Option<Stop>,
+    stop: Option<StopReason>,
 }
 
-impl Judge for Client {
-    fn judge(&mut self, data: &[u8]) -> Keep {
+impl EventInspector for Client {
+    fn inspect(&mut self, data: &[u8]) -> EventAction {
         let mut events = Vec::new();
-        self.reader.event(data, &mut events).unwrap();
+        self.reader.parse_event(data, &mut events).unwrap();
         for event in events {
             match event {
                 Event::Open(block) => self.is_tool = matches!(block, Block::Tool { .. }),
@@ -98,7 +98,7 @@ impl Judge for Client {
                 _ => {}
             }
         }
-        Keep::All
+        EventAction::All
     }
 
     fn is_done(&self) -> bool {
@@ -106,7 +106,7 @@ impl Judge for Client {
     }
 }
 
-fn read(wire: Wire, stream: &str) -> ([String; 2], Option<Stop>) {
+fn read(wire: Wire, stream: &str) -> ([String; 2], Option<StopReason>) {
     let mut client = Client { reader: Reader::new(wire, ""), is_tool: false, texts: Default::default(), stop: None };
     let mut events = Events::new(1 << 20);
     events.push(Bytes::copy_from_slice(stream.as_bytes()), &mut client).unwrap();
@@ -115,14 +115,14 @@ fn read(wire: Wire, stream: &str) -> ([String; 2], Option<Stop>) {
 }
 
 /// Screens a stream one event at a time and returns the forwarded output.
-fn pass(rules: &Arc<AnswerRules>, wire: Wire, stream: &str) -> (String, AnswerStream) {
-    let mut screening = AnswerStream::new(rules.clone(), wire, false);
+fn pass(rules: &Arc<ResponseRules>, wire: Wire, stream: &str) -> (String, StreamScreener) {
+    let mut screening = StreamScreener::new(rules.clone(), wire, false);
     let mut out = String::new();
     for event in stream.split_inclusive("\n\n") {
-        match screening.pass(Bytes::copy_from_slice(event.as_bytes())) {
+        match screening.screen_events(Bytes::copy_from_slice(event.as_bytes())) {
             Ok(events) => out.push_str(std::str::from_utf8(&events).unwrap()),
             Err(blocked) => {
-                out.push_str(&screening.blocked(&blocked, 3));
+                out.push_str(&screening.finish_blocked(&blocked, 3));
                 return (out, screening);
             }
         }
@@ -195,14 +195,14 @@ fn an_enforcing_rule_ends_a_stream_cleanly() {
             let (out, screening) = pass(&rules, wire, &stream(wire, pieces, &[]));
             let ([text, _], stop) = read(wire, &out);
             // Anthropic has its own stop reason for blocked content.
-            assert!(matches!(stop, Some(Stop::Filter | Stop::Refusal)), "{wire:?}: {out}");
+            assert!(matches!(stop, Some(StopReason::Filter | StopReason::Refusal)), "{wire:?}: {out}");
             assert_eq!(text.trim_end(), "ask", "{wire:?}: {out}");
             assert!(!out.contains("ann@"), "{out}");
             // The result is the same when all events arrive in one batch.
-            let mut at_once = AnswerStream::new(rules.clone(), wire, false);
+            let mut at_once = StreamScreener::new(rules.clone(), wire, false);
             let events = Bytes::from(stream(wire, &[pieces, &[" end"]].concat(), &[]));
-            let blocked = at_once.pass(events).unwrap_err();
-            assert_eq!(read(wire, &at_once.blocked(&blocked, 3)), read(wire, &out), "{wire:?}");
+            let blocked = at_once.screen_events(events).unwrap_err();
+            assert_eq!(read(wire, &at_once.finish_blocked(&blocked, 3)), read(wire, &out), "{wire:?}");
             assert_eq!(screening.findings.to_string(), "email=enforce:1");
         }
     }
@@ -216,13 +216,13 @@ fn an_array_stream_ended_by_a_rule_is_well_formed() {
     let parts =
         ["[".to_owned() + &said("ask "), format!(",\r\n{}", said("ann@b.de or ")), format!(",\r\n{}]", said("so"))];
     for cuts in [vec![parts.concat()], parts.to_vec(), vec![format!("[{}]", said("ann@b.de or "))]] {
-        let mut screening = AnswerStream::new(rules.clone(), Wire::Gemini, true);
+        let mut screening = StreamScreener::new(rules.clone(), Wire::Gemini, true);
         let mut out = String::new();
         for part in cuts {
-            match screening.pass(part.into()) {
+            match screening.screen_events(part.into()) {
                 Ok(events) => out.push_str(std::str::from_utf8(&events).unwrap()),
                 Err(blocked) => {
-                    out.push_str(&screening.blocked(&blocked, 3));
+                    out.push_str(&screening.finish_blocked(&blocked, 3));
                     break;
                 }
             }
@@ -240,12 +240,12 @@ fn a_rejection_names_the_rule_and_not_the_value() {
     let body = json!({"model": "m", "messages": [{"role": "user", "content": "ann@b.de"}]}).to_string();
     let mut findings = Findings::default();
     let blocked =
-        screen.look(Wire::Chat, body.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap_err();
+        screen.scan(Wire::Chat, body.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap_err();
     let error = crate::error::Error::from(blocked);
     assert!(error.to_string().contains("\"email\"") && !error.to_string().contains("ann"), "{error}");
     assert_eq!(findings.to_string(), "email=enforce:1");
     assert!(Firewall::default().screen(WHOSE).unwrap().is_none());
-    firewall.set_behind(true);
+    firewall.set_stale(true);
     assert_eq!(firewall.screen(WHOSE).err(), Some(crate::error::Error::RulesUnavailable));
 }
 

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const TEXT_MAX: usize = 8 << 20;
 
 /// The maximum total size of the texts that are queued for the collector, in bytes. Further texts are omitted.
-const WAITING_MAX: usize = 64 << 20;
+const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// A request or response body that is queued for the collector.
 #[derive(Debug)]
@@ -35,10 +35,10 @@ impl Content {
     /// Converts the content to span attributes.
     pub(super) fn attributes(&self) -> Vec<(&'static str, String)> {
         if self.is_answer {
-            let answer = otel_messages::answered(self.wire, &self.text);
+            let answer = otel_messages::from_response(self.wire, &self.text);
             return answer.map(|text| ("gen_ai.output.messages", text)).into_iter().collect();
         }
-        let Some((instructions, asked)) = otel_messages::asked(self.wire, &self.text) else { return Vec::new() };
+        let Some((instructions, asked)) = otel_messages::from_request(self.wire, &self.text) else { return Vec::new() };
         let instructions = instructions.map(|text| ("gen_ai.system_instructions", text));
         instructions.into_iter().chain([("gen_ai.input.messages", asked)]).collect()
     }
@@ -46,14 +46,14 @@ impl Content {
 
 /// The memory budget for queued content.
 #[derive(Debug)]
-pub(super) struct Room(Arc<Semaphore>);
+pub(super) struct ContentBudget(Arc<Semaphore>);
 
-impl Room {
+impl ContentBudget {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(WAITING_MAX)))
+        Self(Arc::new(Semaphore::new(QUEUED_BYTES_MAX)))
     }
 
-    pub(super) fn hold(&self, wire: Wire, text: Bytes, is_answer: bool) -> Option<Content> {
+    pub(super) fn reserve(&self, wire: Wire, text: Bytes, is_answer: bool) -> Option<Content> {
         let bytes = u32::try_from(text.len()).ok().filter(|_| text.len() <= TEXT_MAX)?;
         let room = self.0.clone().try_acquire_many_owned(bytes).ok()?;
         Some(Content { wire, text, is_answer, _room: room })
@@ -61,20 +61,20 @@ impl Room {
 }
 
 /// A response body that copies its data and adds the copy to the trace after the client has received it.
-pub(super) struct CopiedBody {
+pub(super) struct CapturingBody {
     body: Body,
     trace: Arc<RequestTrace>,
     wire: Wire,
     copy: BytesMut,
 }
 
-impl CopiedBody {
+impl CapturingBody {
     pub(super) fn new(body: Body, trace: Arc<RequestTrace>, wire: Wire) -> Self {
         Self { body, trace, wire, copy: BytesMut::new() }
     }
 }
 
-impl http_body::Body for CopiedBody {
+impl http_body::Body for CapturingBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -100,9 +100,9 @@ impl http_body::Body for CopiedBody {
     }
 }
 
-impl Drop for CopiedBody {
+impl Drop for CapturingBody {
     fn drop(&mut self) {
-        self.trace.hold(self.wire, std::mem::take(&mut self.copy).freeze(), true);
+        self.trace.capture_content(self.wire, std::mem::take(&mut self.copy).freeze(), true);
     }
 }
 
@@ -112,11 +112,11 @@ mod tests {
 
     #[test]
     fn pending_content_is_bounded() {
-        let room = Room::new();
+        let room = ContentBudget::new();
         let text = Bytes::from(vec![b' '; TEXT_MAX]);
-        let hold = |text: &Bytes| room.hold(Wire::Chat, text.clone(), false);
+        let hold = |text: &Bytes| room.reserve(Wire::Chat, text.clone(), false);
         let mut held: Vec<Content> = std::iter::from_fn(|| hold(&text)).collect();
-        assert_eq!(held.len(), WAITING_MAX / TEXT_MAX);
+        assert_eq!(held.len(), QUEUED_BYTES_MAX / TEXT_MAX);
         held.pop();
         assert!(hold(&Bytes::from(vec![b' '; TEXT_MAX + 1])).is_none(), "too long");
         assert!(hold(&text).is_some());

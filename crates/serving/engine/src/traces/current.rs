@@ -16,18 +16,18 @@ pub fn current() -> Option<String> {
 
 /// A future whose log lines carry a trace ID. A `tracing` span would do the same, but would cost each request more than
 /// all of its OTLP spans.
-pub struct Traced<F> {
+pub struct TracedFuture<F> {
     trace: [u8; 16],
     inner: F,
 }
 
-impl<F> Traced<F> {
+impl<F> TracedFuture<F> {
     pub fn new(trace: [u8; 16], inner: F) -> Self {
         Self { trace, inner }
     }
 }
 
-impl<F: Future + Unpin> Future for Traced<F> {
+impl<F: Future + Unpin> Future for TracedFuture<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
@@ -48,7 +48,7 @@ mod tests {
             tokio::task::yield_now().await;
             current()
         });
-        let (known, beside) = tokio::join!(Traced::new([0xab; 16], inner), async { current() });
+        let (known, beside) = tokio::join!(TracedFuture::new([0xab; 16], inner), async { current() });
         assert_eq!((known, beside, current()), (Some("ab".repeat(16)), None, None));
     }
 }

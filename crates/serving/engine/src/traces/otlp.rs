@@ -3,7 +3,7 @@
 //! Source: <https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>. IDs are hexadecimal, and 64-bit numbers
 //! are strings.
 
-use super::{Attribute, Message, Said, Span};
+use super::{Attribute, AttributeValue, Message, Span};
 use crate::server_time::retry_after;
 use base::clock::{boot_us, wall_us};
 use bytes::Bytes;
@@ -12,15 +12,15 @@ use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
 /// The maximum number of spans in one batch.
-const PORTION: usize = 512;
+const BATCH_SPANS_MAX: usize = 512;
 /// The maximum size of the content in one batch in bytes, not counting its last span.
 const CONTENT_MAX: usize = 2 << 20;
-const EVERY: Duration = Duration::from_secs(1);
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of attempts per batch, and the maximum total backoff for a busy collector. The backoff is bounded
 /// because new spans accumulate in the meantime.
-const TRIES: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A client for the trace collector.
@@ -31,7 +31,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn of(config: &gateway_config::Traces) -> Result<Option<Self>, String> {
+    pub(super) fn from_config(config: &gateway_config::Traces) -> Result<Option<Self>, String> {
         let url = config.endpoint.reveal().map_err(|error| format!("traces.endpoint: {error}"))?;
         let authorization = config.authorization.reveal().map_err(|error| format!("traces.authorization: {error}"))?;
         if url.is_empty() {
@@ -39,17 +39,17 @@ impl Collector {
         }
         let base = url.trim_end_matches('/');
         let url = if base.ends_with("/v1/traces") { base.to_owned() } else { format!("{base}/v1/traces") };
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(ANSWER_MAX);
+        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT);
         let http = http.build().map_err(|error| error.to_string())?;
         Ok(Some(Self { http, url, authorization }))
     }
 
     /// Exports spans as they arrive.
     pub(super) async fn run(&self, waiting: &mut Receiver<Message>, reporter: &jobs::Reporter) {
-        let mut messages = Vec::with_capacity(PORTION);
+        let mut messages = Vec::with_capacity(BATCH_SPANS_MAX);
         let mut spans = Vec::new();
         loop {
-            let count = waiting.recv_many(&mut messages, PORTION).await;
+            let count = waiting.recv_many(&mut messages, BATCH_SPANS_MAX).await;
             if count == 0 {
                 return;
             }
@@ -60,20 +60,20 @@ impl Collector {
                     Message::Flush(done) => flushed.push(done),
                 }
             }
-            for portion in portions(&spans) {
+            for portion in split_batches(&spans) {
                 reporter.report(&self.send(portion).await);
             }
             spans.clear();
-            if flushed.is_empty() && count < PORTION {
+            if flushed.is_empty() && count < BATCH_SPANS_MAX {
                 // Let more spans accumulate for the next batch.
-                tokio::time::sleep(EVERY).await;
+                tokio::time::sleep(EXPORT_INTERVAL).await;
             }
             flushed.into_iter().for_each(|done| _ = done.send(()));
         }
     }
 
     async fn send(&self, spans: &[Span]) -> Result<(), String> {
-        let portion = Bytes::from(body(spans));
+        let portion = Bytes::from(encode_batch(spans));
         let mut tries = 1;
         let mut waited = Duration::ZERO;
         let failed = loop {
@@ -81,8 +81,8 @@ impl Collector {
                 Ok(()) => break None,
                 Err(problem) => problem,
             };
-            let wait = wait.map(|wait| wait.unwrap_or(EVERY * (1 << tries)));
-            let Some(wait) = wait.filter(|wait| tries < TRIES && waited + *wait <= WAIT_MAX) else {
+            let wait = wait.map(|wait| wait.unwrap_or(EXPORT_INTERVAL * (1 << tries)));
+            let Some(wait) = wait.filter(|wait| tries < ATTEMPTS_MAX && waited + *wait <= WAIT_MAX) else {
                 break Some(problem);
             };
             tokio::time::sleep(wait).await;
@@ -96,7 +96,7 @@ impl Collector {
     /// Sends a batch once. Only the statuses that OTLP lists as retryable are retried.
     ///
     /// Source: <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>.
-    async fn send_once(&self, portion: Bytes) -> Result<(), Refused> {
+    async fn send_once(&self, portion: Bytes) -> Result<(), ExportError> {
         let mut request = self.http.post(&self.url).header("content-type", "application/json");
         if !self.authorization.is_empty() {
             request = request.header("authorization", &self.authorization);
@@ -114,11 +114,11 @@ impl Collector {
 
 /// An export error and its retry delay. The delay is `None` if the batch must not be retried, and `Some(None)` if the
 /// collector specified no delay.
-type Refused = (String, Option<Option<Duration>>);
+type ExportError = (String, Option<Option<Duration>>);
 
 /// Splits spans into batches by content size. Collectors limit the request size, e.g. to 20 MiB in OpenTelemetry's
 /// collector.
-fn portions(spans: &[Span]) -> impl Iterator<Item = &[Span]> {
+fn split_batches(spans: &[Span]) -> impl Iterator<Item = &[Span]> {
     let mut bytes = 0;
     spans.chunk_by(move |before, _| {
         bytes += before.content_bytes();
@@ -132,12 +132,12 @@ fn portions(spans: &[Span]) -> impl Iterator<Item = &[Span]> {
 
 /// Serializes a batch. The JSON is written directly, because building a value tree would cost more than all other work
 /// for a span.
-fn body(spans: &[Span]) -> Vec<u8> {
+fn encode_batch(spans: &[Span]) -> Vec<u8> {
     // This offset converts boot clock times to wall-clock times.
     let epoch_us = wall_us().saturating_sub(boot_us());
     let service = [
-        ("service.name", Said::Word("tokligence-gateway")),
-        ("service.version", Said::Word(env!("CARGO_PKG_VERSION"))),
+        ("service.name", AttributeValue::Word("tokligence-gateway")),
+        ("service.version", AttributeValue::Word(env!("CARGO_PKG_VERSION"))),
     ];
     let mut text = Vec::with_capacity(200 + spans.len() * 800);
     text.extend_from_slice(br#"{"resourceSpans":[{"resource":{"attributes":"#);
@@ -191,16 +191,18 @@ fn put_attributes(text: &mut Vec<u8>, attributes: &[Attribute]) {
     text.push(b'[');
     for (name, said) in attributes {
         match said {
-            Said::Text(word) => put_word(text, name, word),
-            Said::Word(word) => put_word(text, name, word),
-            Said::Content(content) => content.attributes().iter().for_each(|(name, said)| put_word(text, name, said)),
-            Said::Request(id) => {
+            AttributeValue::Text(word) => put_string_attribute(text, name, word),
+            AttributeValue::Word(word) => put_string_attribute(text, name, word),
+            AttributeValue::Content(content) => {
+                content.attributes().iter().for_each(|(name, said)| put_string_attribute(text, name, said))
+            }
+            AttributeValue::Request(id) => {
                 put_name(text, name);
                 text.extend_from_slice(br#"stringValue":"req_"#);
                 put_id(text, id.0);
                 text.extend_from_slice(br#""}}"#);
             }
-            Said::Number(number) => {
+            AttributeValue::Number(number) => {
                 put_name(text, name);
                 text.extend_from_slice(br#"intValue":""#);
                 put_number(text, *number);
@@ -211,7 +213,7 @@ fn put_attributes(text: &mut Vec<u8>, attributes: &[Attribute]) {
     text.push(b']');
 }
 
-fn put_word(text: &mut Vec<u8>, name: &str, word: &str) {
+fn put_string_attribute(text: &mut Vec<u8>, name: &str, word: &str) {
     put_name(text, name);
     text.extend_from_slice(br#"stringValue":"#);
     put_text(text, word);
@@ -259,15 +261,15 @@ mod tests {
             began_us: 5,
             ended_us: 1_005,
             attributes: vec![
-                ("a", Said::Text("t\\".into())),
-                ("b", Said::Word("w")),
-                ("c", Said::Number(7)),
-                ("d", Said::Request(id)),
+                ("a", AttributeValue::Text("t\\".into())),
+                ("b", AttributeValue::Word("w")),
+                ("c", AttributeValue::Number(7)),
+                ("d", AttributeValue::Request(id)),
             ],
             is_error: true,
         };
         let inner = Span { parent: Some(0xab), attributes: Vec::new(), is_error: false, ..span.clone() };
-        let said: Value = serde_json::from_slice(&body(&[span, inner])).unwrap();
+        let said: Value = serde_json::from_slice(&encode_batch(&[span, inner])).unwrap();
         let spans = &said["resourceSpans"][0]["scopeSpans"][0]["spans"];
         let time = |at: usize, field: &str| spans[at][field].as_str().unwrap().parse::<u64>().unwrap();
         assert_eq!(time(0, "endTimeUnixNano") - time(0, "startTimeUnixNano"), 1_000_000);

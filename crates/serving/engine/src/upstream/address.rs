@@ -5,7 +5,7 @@ use http::uri::InvalidUri;
 use reqwest::Url;
 
 /// Appends a path, which may have a query, to a base URL. The base URL's own query is kept.
-pub(super) fn address(base: &Url, path: &str) -> Url {
+pub(super) fn join_url(base: &Url, path: &str) -> Url {
     let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, Some(query)));
     let mut url = base.clone();
     url.set_path(&[base.path().trim_end_matches('/'), path].concat());
@@ -16,11 +16,11 @@ pub(super) fn address(base: &Url, path: &str) -> Url {
     url
 }
 
-/// Returns the path and query of [`address`]. A path that needs no escaping skips the URL parser.
+/// Returns the path and query of [`join_url`]. A path that needs no escaping skips the URL parser.
 pub(super) fn request_target(base: &Url, path: &str) -> Result<Uri, InvalidUri> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/:-_~.?=&%".contains(&byte);
     if base.query().is_some() || !path.starts_with('/') || !path.bytes().all(is_plain) || path.contains("/.") {
-        return path_and_query(&address(base, path));
+        return path_and_query(&join_url(base, path));
     }
     Uri::try_from([base.path().trim_end_matches('/'), path].concat())
 }
@@ -45,7 +45,7 @@ mod tests {
             ("https://a/v1?api-version=2", "/embeddings", "https://a/v1/embeddings?api-version=2"),
             ("https://a/v1?k=2", "/models/x%2Fy:stream?alt=sse", "https://a/v1/models/x%2Fy:stream?alt=sse&k=2"),
         ] {
-            assert_eq!(address(&Url::parse(base).unwrap(), path).as_str(), expected);
+            assert_eq!(join_url(&Url::parse(base).unwrap(), path).as_str(), expected);
         }
     }
 
@@ -54,7 +54,7 @@ mod tests {
         for base in ["http://a:1", "http://a:1/", "https://a/v1/", "https://a/v1?k=2", "https://bücher.example/v1"] {
             let base = Url::parse(base).unwrap();
             for path in ["", "/chat/completions", "/models/x%2Fy:stream?alt=sse", "/models/a b/../ü", "/x?a=b c"] {
-                assert_eq!(request_target(&base, path).unwrap(), path_and_query(&address(&base, path)).unwrap());
+                assert_eq!(request_target(&base, path).unwrap(), path_and_query(&join_url(&base, path)).unwrap());
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Sends requests to a provider's batch and file APIs with a target's API key. These requests do not call a model, and
 //! the `batches` crate defines their content.
 
-use super::{Answer, Client, add_needed, address, secret_masking};
-use crate::routing::{Place, Target};
+use super::{Client, UpstreamResponse, add_required_headers, join_url, secret_masking};
+use crate::routing::{Target, TargetLocation};
 use bytes::Bytes;
 use gateway_config::Dialect;
 use http::{HeaderMap, Method};
@@ -13,7 +13,7 @@ impl Target {
     pub fn may_have_batch_service(&self) -> bool {
         matches!(self.dialect, Dialect::Openai | Dialect::Anthropic)
             && self.cloud.is_none()
-            && matches!(&self.place, Place::Http { base, .. } if base.query().is_none())
+            && matches!(&self.place, TargetLocation::Http { base, .. } if base.query().is_none())
     }
 }
 
@@ -23,22 +23,22 @@ impl Client {
     /// # Errors
     ///
     /// Returns an error that describes why no response arrived.
-    pub async fn ask_batch_service(
+    pub async fn call_batch_service(
         &self,
         target: &Target,
         (method, path): (Method, &str),
         mut headers: HeaderMap,
         body: Option<Bytes>,
-    ) -> Result<Answer, String> {
-        let Place::Http { base, credentials } = &target.place else {
+    ) -> Result<UpstreamResponse, String> {
+        let TargetLocation::Http { base, credentials } = &target.place else {
             return Err("the target has no base URL".to_owned());
         };
-        let credential = credentials.in_force().credential;
-        credential.iter().for_each(|credential| credential.put(&mut headers));
-        add_needed(target.dialect, &mut headers);
-        let mut request = reqwest::Request::new(method, address(base, path));
+        let credential = credentials.active().credential;
+        credential.iter().for_each(|credential| credential.add_header(&mut headers));
+        add_required_headers(target.dialect, &mut headers);
+        let mut request = reqwest::Request::new(method, join_url(base, path));
         (*request.headers_mut(), *request.body_mut()) = (headers, body.map(Into::into));
-        let answer = self.ask(request).await.map_err(|cause| cause.to_string())?;
-        Ok(secret_masking::masked(answer, credential.as_ref(), base))
+        let answer = self.send_side_request(request).await.map_err(|cause| cause.to_string())?;
+        Ok(secret_masking::mask_credential(answer, credential.as_ref(), base))
     }
 }

@@ -4,7 +4,7 @@
 //! Authorization Header: Transferring Payload in a Single Chunk".
 
 use super::Client;
-use crate::cloud::{CloudIdentity, Proof, Signed, body_hash};
+use crate::cloud::{AuthSecret, CloudIdentity, SignableRequest, body_hash};
 use bytes::Bytes;
 use gateway_config::Config;
 use http::header::CONTENT_LENGTH;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for one attempt, and the maximum number of attempts.
-const WITHIN: Duration = Duration::from_secs(20);
-const TRIES: u32 = 3;
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+const ATTEMPTS_MAX: u32 = 3;
 
 /// The maximum size of an object that is read.
 const BYTES_MAX: usize = 16 << 20;
@@ -32,7 +32,7 @@ pub struct Bucket {
 
 #[derive(Debug)]
 enum Keys {
-    Configured(Proof),
+    Configured(AuthSecret),
     OfMachine(Arc<CloudIdentity>),
 }
 
@@ -42,7 +42,7 @@ impl Bucket {
     /// # Errors
     ///
     /// Returns an error if the URL is invalid or an access key cannot be read.
-    pub fn of(config: &Config, client: &Client) -> Result<Option<Self>, String> {
+    pub fn from_config(config: &Config, client: &Client) -> Result<Option<Self>, String> {
         let own = &config.batches;
         if own.s3_url.is_empty() {
             return Ok(None);
@@ -53,7 +53,7 @@ impl Bucket {
         } else {
             let id = own.s3_access_key_id.reveal().map_err(|cause| format!("batches.s3_access_key_id: {cause}"))?;
             let secret = own.s3_secret_access_key.reveal();
-            Keys::Configured(Proof::of_keys(
+            Keys::Configured(AuthSecret::from_aws_keys(
                 id,
                 secret.map_err(|cause| format!("batches.s3_secret_access_key: {cause}"))?,
             ))
@@ -90,9 +90,10 @@ impl Bucket {
 
     async fn send(&self, method: Method, name: &str, body: Bytes) -> Result<Option<Bytes>, String> {
         let mut why = String::new();
-        for tried in 0..TRIES {
+        for tried in 0..ATTEMPTS_MAX {
             tokio::time::sleep(Duration::from_millis(200) * tried).await;
-            why = match tokio::time::timeout(WITHIN, self.once(method.clone(), name, body.clone())).await {
+            why = match tokio::time::timeout(ATTEMPT_TIMEOUT, self.send_once(method.clone(), name, body.clone())).await
+            {
                 Ok(Ok((status, body))) if status.is_success() => return Ok(Some(body)),
                 Ok(Ok((StatusCode::NOT_FOUND, _))) => return Ok(None),
                 Ok(Ok((status, body))) => {
@@ -100,7 +101,7 @@ impl Bucket {
                     let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
                     format!(
                         "the bucket returned HTTP status {status} {}",
-                        crate::error::short(code.unwrap_or_default().0)
+                        crate::error::truncate_input(code.unwrap_or_default().0)
                     )
                 }
                 Ok(Err(why)) => why,
@@ -110,18 +111,18 @@ impl Bucket {
         Err(why)
     }
 
-    async fn once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
-        let url = super::address(&self.url, &format!("/{name}"));
+    async fn send_once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
+        let url = super::join_url(&self.url, &format!("/{name}"));
         let hash = body_hash(&body);
         let mut request = reqwest::Request::new(method.clone(), url.clone());
         let headers = request.headers_mut();
         headers.insert("x-amz-content-sha256", HeaderValue::from_str(&hash).map_err(|cause| cause.to_string())?);
-        let signed = Signed { url: &url, region: &self.region, service: "s3", body_hash: &hash };
+        let signed = SignableRequest { url: &url, region: &self.region, service: "s3", body_hash: &hash };
         let is_signed = match &self.keys {
-            Keys::Configured(proof) => proof.put_for(method.as_str(), &signed, headers),
+            Keys::Configured(proof) => proof.authorize(method.as_str(), &signed, headers),
             Keys::OfMachine(identity) => {
                 let token = identity.token().await.ok_or("no AWS credentials are available on this machine")?;
-                token.proof.put_for(method.as_str(), &signed, headers)
+                token.proof.authorize(method.as_str(), &signed, headers)
             }
         };
         is_signed.ok_or("the bucket's access key contains characters that are not allowed in an HTTP header")?;
@@ -129,7 +130,7 @@ impl Bucket {
             headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
             *request.body_mut() = Some(body.into());
         }
-        let answer = self.client.ask(request).await.map_err(|cause| cause.to_string())?;
+        let answer = self.client.send_side_request(request).await.map_err(|cause| cause.to_string())?;
         let (head, body) = answer.into_parts();
         let body = Limited::new(body, BYTES_MAX).collect().await.map_err(|cause| cause.to_string())?;
         Ok((head.status, body.to_bytes()))

@@ -3,13 +3,13 @@
 
 use super::exchange::{Checkout, Exchange};
 use super::payload::Payload;
-use super::{Answer, Client, add_needed, address, event_stream, secret_masking};
-use crate::cloud::{Signed, Token, body_hash};
+use super::{Client, UpstreamResponse, add_required_headers, event_stream, join_url, secret_masking};
+use crate::cloud::{SignableRequest, Token, body_hash};
 use crate::error::Error;
 use crate::off_reactor::off_reactor;
 use crate::routing::credential::Credential;
-use crate::routing::{AtCloud, BETA, Place, Target, VERSION};
-use crate::send_gate::{Gate, Passed};
+use crate::routing::{BETA_HEADER, CloudSettings, Target, TargetLocation, VERSION_HEADER};
+use crate::send_gate::{GateStatus, SendGate};
 use dialects::cloud::{Cloud, INVOKE_PATH};
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -23,31 +23,31 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// The prefixes of AWS error types that indicate invalid credentials rather than missing permissions. Source: AWS,
 /// "Common Errors" for Bedrock and STS.
-const OF_CREDENTIALS: [&str; 5] =
+const CREDENTIAL_ERROR_PREFIXES: [&str; 5] =
     ["ExpiredToken", "InvalidSignature", "UnrecognizedClient", "IncompleteSignature", "InvalidClientTokenId"];
 
 /// The maximum size of Bedrock's response to an unknown path. No model response is this short.
-const NO_ANSWER_BYTES_MAX: usize = 128;
+const SHORT_BODY_BYTES_MAX: usize = 128;
 /// The timeout for reading such a short body. It starts at the response head, which the body arrives with, so distance
 /// cannot affect it.
-const NO_ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const SHORT_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A response extension that marks a response from a cloud provider, whose errors can use the cloud's own envelope.
 #[derive(Clone, Copy, Debug)]
-pub struct OfCloud;
+pub struct CloudResponseMarker;
 
 /// The credential that is presented to a cloud provider.
-pub(super) enum Shown {
+pub(super) enum CloudCredential {
     Key(Credential),
     Token(Arc<Token>),
 }
 
-impl Shown {
+impl CloudCredential {
     /// Returns the secret that must be masked in error responses.
     pub(super) fn secret(&self) -> &[u8] {
         match self {
             Self::Key(key) => key.key(),
-            Self::Token(token) => token.proof.sent().as_bytes(),
+            Self::Token(token) => token.proof.sent_secret().as_bytes(),
         }
     }
 }
@@ -55,7 +55,7 @@ impl Shown {
 /// A request to a cloud provider, before authentication is added.
 pub(super) struct CloudRequest<'a> {
     pub(super) target: &'a Target,
-    pub(super) cloud: &'a AtCloud,
+    pub(super) cloud: &'a CloudSettings,
     pub(super) base: &'a Url,
     pub(super) path: &'a str,
     pub(super) headers: HeaderMap,
@@ -64,21 +64,21 @@ pub(super) struct CloudRequest<'a> {
 
 impl Client {
     /// Starts renewing the target's access token in the background, if it uses one.
-    pub fn keep_fresh(&self, target: &Target) {
+    pub fn start_token_renewal(&self, target: &Target) {
         if let Some(identity) = target.identity() {
-            identity.keep_fresh(&self.jobs, || self.http_clients.for_tokens());
+            identity.start_renewal(&self.jobs, || self.http_clients.for_tokens());
         }
     }
 
     /// Returns this machine's identity at a cloud provider, and starts renewing its token in the background.
-    pub(crate) fn identity_of_machine(
+    pub(crate) fn machine_identity(
         &self,
         auth: gateway_config::Auth,
         within: &str,
         variables: &gateway_config::CloudVariables,
     ) -> std::sync::Arc<crate::cloud::CloudIdentity> {
-        let identity = crate::cloud::machine(auth, within, variables);
-        identity.keep_fresh(&self.jobs, || self.http_clients.for_tokens());
+        let identity = crate::cloud::machine_identity(auth, within, variables);
+        identity.start_renewal(&self.jobs, || self.http_clients.for_tokens());
         identity
     }
 
@@ -88,8 +88,8 @@ impl Client {
         region: &str,
         variables: &gateway_config::CloudVariables,
     ) -> Arc<crate::cloud::CloudIdentity> {
-        let identity = crate::cloud::machine_for_s3(region, variables);
-        identity.keep_fresh(&self.jobs, || self.http_clients.for_tokens());
+        let identity = crate::cloud::s3_identity(region, variables);
+        identity.start_renewal(&self.jobs, || self.http_clients.for_tokens());
         identity
     }
 
@@ -99,20 +99,20 @@ impl Client {
     ///
     /// Returns [`Error::UpstreamToken`] if the cloud provider issues no token.
     pub async fn await_token(&self, target: &Target) -> Result<(), Error> {
-        self.shown(target).await.map(drop)
+        self.cloud_credential(target).await.map(drop)
     }
 
     /// Returns the credential for a target. An API key, including one set by command, takes precedence over the
     /// machine's identity.
-    pub(super) async fn shown(&self, target: &Target) -> Result<Shown, Error> {
-        if let Place::Http { credentials, .. } = &target.place
-            && let Some(key) = credentials.in_force().credential
+    pub(super) async fn cloud_credential(&self, target: &Target) -> Result<CloudCredential, Error> {
+        if let TargetLocation::Http { credentials, .. } = &target.place
+            && let Some(key) = credentials.active().credential
         {
-            return Ok(Shown::Key(key));
+            return Ok(CloudCredential::Key(key));
         }
-        self.keep_fresh(target);
+        self.start_token_renewal(target);
         let token = target.identity().ok_or(Error::UpstreamToken)?.token().await;
-        token.map(Shown::Token).ok_or(Error::UpstreamToken)
+        token.map(CloudCredential::Token).ok_or(Error::UpstreamToken)
     }
 
     /// Sends a request like [`Client::send`]. If the cloud provider rejects a token, fetches a new token and retries
@@ -121,28 +121,30 @@ impl Client {
         &self,
         request: CloudRequest<'_>,
         checkout: Option<Checkout>,
-        gate: Gate,
+        gate: SendGate,
         deadline: Instant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<UpstreamResponse, Error> {
         let target = request.target;
-        let keys = if let Place::Http { credentials, .. } = &target.place { Some(credentials) } else { None };
-        let (shown, second) = match keys.map(|keys| keys.in_order()) {
-            Some((Some(first), second)) => (Shown::Key(first), second),
-            _ => (self.shown(target).await?, None),
+        let keys = if let TargetLocation::Http { credentials, .. } = &target.place { Some(credentials) } else { None };
+        let (shown, second) = match keys.map(|keys| keys.primary_and_fallback()) {
+            Some((Some(first), second)) => (CloudCredential::Key(first), second),
+            _ => (self.cloud_credential(target).await?, None),
         };
         let answer = self.send_once(&request, &shown, checkout, gate.clone(), deadline).await?;
         if answer.status() != StatusCode::UNAUTHORIZED {
             return Ok(answer);
         }
         let other = match (&shown, target.identity()) {
-            (Shown::Token(refused), Some(identity)) => identity.instead_of(refused).await.map(Shown::Token),
-            _ => second.map(Shown::Key),
+            (CloudCredential::Token(refused), Some(identity)) => {
+                identity.replace_rejected(refused).await.map(CloudCredential::Token)
+            }
+            _ => second.map(CloudCredential::Key),
         };
         let Some(other) = other else { return Ok(answer) };
         drop(answer);
         let again = self.send_once(&request, &other, None, gate.clone(), deadline).await;
-        if let (Shown::Key(second), Some(keys)) = (&other, keys) {
-            keys.note_second(&target.name, second, gate.lock().passed == Passed::TooLate);
+        if let (CloudCredential::Key(second), Some(keys)) = (&other, keys) {
+            keys.record_fallback(&target.name, second, gate.lock().passed == GateStatus::TooLate);
         }
         again
     }
@@ -150,31 +152,31 @@ impl Client {
     async fn send_once(
         &self,
         request: &CloudRequest<'_>,
-        shown: &Shown,
+        shown: &CloudCredential,
         checkout: Option<Checkout>,
-        gate: Gate,
+        gate: SendGate,
         deadline: Instant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<UpstreamResponse, Error> {
         let (base, path, headers) = request.head(shown).await?;
         let body = request.body.clone();
         let exchange = Exchange { target: request.target, base, path: &path, headers, body, checkout };
         let answer = self.execute(exchange, gate, deadline).await?;
-        Ok(secret_masking::without(answer, shown.secret(), request.base))
+        Ok(secret_masking::mask_key(answer, shown.secret(), request.base))
     }
 }
 
 impl CloudRequest<'_> {
     /// Returns the request's base URL, full path and authenticated headers. A signature is valid for only minutes, so
     /// each attempt is signed separately.
-    pub(super) async fn head(&self, shown: &Shown) -> Result<(&Url, String, HeaderMap), Error> {
-        let token = if let Shown::Token(token) = shown { Some(token) } else { None };
+    pub(super) async fn head(&self, shown: &CloudCredential) -> Result<(&Url, String, HeaderMap), Error> {
+        let token = if let CloudCredential::Token(token) = shown { Some(token) } else { None };
         let project = token.and_then(|token| token.project.as_deref());
         let (base, path) = self.cloud.address(self.base, self.path, project).ok_or(Error::UpstreamProject)?;
-        let mut headers = self.dialects_headers();
+        let mut headers = self.dialect_headers();
         let token = match shown {
-            Shown::Token(token) => token,
-            Shown::Key(key) => {
-                key.put(&mut headers);
+            CloudCredential::Token(token) => token,
+            CloudCredential::Key(key) => {
+                key.add_header(&mut headers);
                 return Ok((base, path, headers));
             }
         };
@@ -182,32 +184,33 @@ impl CloudRequest<'_> {
             token.quota_project.clone().map(|project| (http::HeaderName::from_static("x-goog-user-project"), project)),
         );
         let body_hash = match token.proof {
-            crate::cloud::Proof::Keys(_) => off_reactor(&self.body.joined(), body_hash).await?,
-            crate::cloud::Proof::Bearer(_) => String::new(),
+            crate::cloud::AuthSecret::Keys(_) => off_reactor(&self.body.to_bytes(), body_hash).await?,
+            crate::cloud::AuthSecret::Bearer(_) => String::new(),
         };
         let service = if self.cloud.api == Cloud::BedrockMantle { "bedrock-mantle" } else { "bedrock" };
-        let signed = Signed { url: &address(base, &path), region: &self.cloud.region, service, body_hash: &body_hash };
-        token.proof.put(&signed, &mut headers).ok_or(Error::UpstreamToken)?;
+        let signed =
+            SignableRequest { url: &join_url(base, &path), region: &self.cloud.region, service, body_hash: &body_hash };
+        token.proof.authorize_post(&signed, &mut headers).ok_or(Error::UpstreamToken)?;
         Ok((base, path, headers))
     }
 
     /// Returns the headers of the API format, without those that the cloud provider expects in the body or does not
     /// support.
-    fn dialects_headers(&self) -> HeaderMap {
+    fn dialect_headers(&self) -> HeaderMap {
         let mut headers = self.headers.clone();
         let is_invoked = self.path.starts_with(INVOKE_PATH);
-        add_needed(self.target.dialect, &mut headers);
+        add_required_headers(self.target.dialect, &mut headers);
         let is_form = headers.get(CONTENT_TYPE).is_some_and(|said| said.as_bytes().starts_with(b"multipart/"));
         if !is_form {
             headers.insert(CONTENT_TYPE, JSON);
         }
         let betas = self.cloud.claude_headers(&headers).betas.join(",");
-        headers.remove(BETA);
+        headers.remove(BETA_HEADER);
         if let Some(betas) = HeaderValue::from_str(&betas).ok().filter(|betas| !betas.is_empty() && !is_invoked) {
-            headers.insert(BETA, betas);
+            headers.insert(BETA_HEADER, betas);
         }
         if is_invoked || self.cloud.api == Cloud::Vertex {
-            headers.remove(VERSION);
+            headers.remove(VERSION_HEADER);
         }
         if is_invoked {
             headers.insert(ACCEPT, JSON);
@@ -218,20 +221,20 @@ impl CloudRequest<'_> {
 
 /// Marks a response as coming from a cloud provider. Also converts a Bedrock response to the status and format that the
 /// model vendor would use.
-pub(super) async fn as_of_vendor(cloud: &AtCloud, mut answer: Answer) -> Answer {
-    answer.extensions_mut().insert(OfCloud);
+pub(super) async fn normalize_response(cloud: &CloudSettings, mut answer: UpstreamResponse) -> UpstreamResponse {
+    answer.extensions_mut().insert(CloudResponseMarker);
     if !matches!(cloud.api, Cloud::Bedrock | Cloud::BedrockMantle) {
         return answer;
     }
     let header = |name: &str| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let is_of_credentials = OF_CREDENTIALS.iter().any(|start| header("x-amzn-errortype").starts_with(start));
-    let is_short = header(CONTENT_LENGTH.as_str()).parse().is_ok_and(|bytes: usize| bytes <= NO_ANSWER_BYTES_MAX);
+    let is_of_credentials = CREDENTIAL_ERROR_PREFIXES.iter().any(|start| header("x-amzn-errortype").starts_with(start));
+    let is_short = header(CONTENT_LENGTH.as_str()).parse().is_ok_and(|bytes: usize| bytes <= SHORT_BODY_BYTES_MAX);
     let means = match answer.status() {
         StatusCode::OK if header(CONTENT_TYPE.as_str()) == event_stream::CONTENT_TYPE => {
             return event_stream::as_sse(answer);
         }
         StatusCode::OK if is_short => {
-            let body = tokio::time::timeout(NO_ANSWER_WITHIN, std::mem::take(answer.body_mut()).collect()).await;
+            let body = tokio::time::timeout(SHORT_BODY_TIMEOUT, std::mem::take(answer.body_mut()).collect()).await;
             let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
             let body = body.filter(|body| memchr::memmem::find(body, b"UnknownOperationException").is_none());
             let unknown = r#"{"message":"Bedrock does not recognize this path (UnknownOperationException). Check `base_url` and `api`."}"#;

@@ -3,7 +3,7 @@
 //! Some providers report in the body what others report in headers: the retry delay, or that a retry is pointless. This
 //! module copies that information into the headers, which all later code relies on.
 
-use super::Answer;
+use super::UpstreamResponse;
 use bytes::{Bytes, BytesMut};
 use dialects::Family;
 use http::header::{HeaderName, HeaderValue, RETRY_AFTER};
@@ -17,23 +17,23 @@ use std::time::Duration;
 const BYTES_MAX: usize = 64 << 10;
 /// The timeout for reading an error body. It starts at the response head, which the body arrives with, so distance
 /// cannot affect it. A later body is still relayed.
-const WITHIN: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
 /// A response extension that indicates that the target's provider account is out of credit.
 #[derive(Clone, Copy, Debug)]
-pub struct WithoutCredit;
+pub struct OutOfCreditMarker;
 
 /// Returns whether a response with this status can have retry information in its body.
-fn may_say_more(status: u16) -> bool {
+fn may_have_retry_info(status: u16) -> bool {
     matches!(status, 400 | 402 | 403 | 429)
 }
 
 /// Copies retry information from an error body into the headers. Other responses are returned unchanged.
-pub(super) async fn read(mut answer: Answer, family: Family) -> Answer {
+pub(super) async fn normalize(mut answer: UpstreamResponse, family: Family) -> UpstreamResponse {
     let status = answer.status().as_u16();
-    if !may_say_more(status) {
+    if !may_have_retry_info(status) {
         return answer;
     }
     let mut said = BytesMut::new();
@@ -46,26 +46,26 @@ pub(super) async fn read(mut answer: Answer, family: Family) -> Answer {
         }
     };
     // Data that arrives after the timeout stays in the body for later readers.
-    let _ = tokio::time::timeout(WITHIN, reading).await;
+    let _ = tokio::time::timeout(READ_TIMEOUT, reading).await;
     let said = said.freeze();
-    let failure = dialects::failure(family, status, &said);
+    let failure = dialects::parse_error(family, status, &said);
     if let Some(seconds) = failure.retry_after_s {
         answer.headers_mut().entry(RETRY_AFTER).or_insert_with(|| HeaderValue::from(seconds));
     }
-    if failure.is_without_credit() {
+    if failure.is_out_of_credit() {
         answer.headers_mut().insert(SHOULD_RETRY, HeaderValue::from_static("false"));
-        answer.extensions_mut().insert(WithoutCredit);
+        answer.extensions_mut().insert(OutOfCreditMarker);
     }
-    answer.map(|rest| reqwest::Body::wrap(ReadBody { said: Some(said), rest }))
+    answer.map(|rest| reqwest::Body::wrap(PeekedBody { said: Some(said), rest }))
 }
 
 /// A body whose beginning has already been read into a buffer.
-struct ReadBody {
+struct PeekedBody {
     said: Option<Bytes>,
     rest: reqwest::Body,
 }
 
-impl Body for ReadBody {
+impl Body for PeekedBody {
     type Data = Bytes;
     type Error = reqwest::Error;
 

@@ -3,7 +3,7 @@
 //! The message layout is `length u32 | length of headers u32 | CRC32 | headers | payload | CRC32`, big-endian. Source:
 //! Smithy, "Amazon Event Stream Specification".
 
-use super::Answer;
+use super::UpstreamResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes, BytesMut};
@@ -17,15 +17,15 @@ use std::io;
 pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 
 /// The number of bytes before the headers, and the number after the payload.
-const PRELUDE: usize = 12;
-const CHECKSUM: usize = 4;
+const PRELUDE_BYTES: usize = 12;
+const CHECKSUM_BYTES: usize = 4;
 /// The longest message that the specification allows.
 const BYTES_MAX: usize = 25 << 20;
 
 /// An error for a stream that violates the specification.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the event stream is malformed")]
-struct Broken;
+struct MalformedStream;
 
 /// One message of the event stream.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -36,20 +36,23 @@ struct Message {
 }
 
 /// Converts a response to server-sent events. The body fails at the first corrupt or truncated message.
-pub(super) fn as_sse(mut answer: Answer) -> Answer {
+pub(super) fn as_sse(mut answer: UpstreamResponse) -> UpstreamResponse {
     answer.headers_mut().remove(http::header::CONTENT_LENGTH);
     answer.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     answer.map(|body| {
         let events =
             stream::try_unfold((body.into_data_stream(), BytesMut::new()), |(mut body, mut held)| async move {
                 loop {
-                    if let Some(message) = take(&mut held).map_err(io::Error::other)? {
-                        return Ok(Some((event(&message).ok_or_else(|| io::Error::other(Broken))?, (body, held))));
+                    if let Some(message) = take_message(&mut held).map_err(io::Error::other)? {
+                        return Ok(Some((
+                            event(&message).ok_or_else(|| io::Error::other(MalformedStream))?,
+                            (body, held),
+                        )));
                     }
                     match body.next().await {
                         Some(piece) => held.extend_from_slice(&piece.map_err(io::Error::other)?),
                         None if held.is_empty() => return Ok(None),
-                        None => return Err(io::Error::other(Broken)),
+                        None => return Err(io::Error::other(MalformedStream)),
                     }
                 }
             });
@@ -58,26 +61,27 @@ pub(super) fn as_sse(mut answer: Answer) -> Answer {
 }
 
 /// Removes and returns the first message in the buffer, or `None` if it is incomplete.
-fn take(held: &mut BytesMut) -> Result<Option<Message>, Broken> {
-    let Some(mut prelude) = held.get(..PRELUDE) else { return Ok(None) };
+fn take_message(held: &mut BytesMut) -> Result<Option<Message>, MalformedStream> {
+    let Some(mut prelude) = held.get(..PRELUDE_BYTES) else { return Ok(None) };
     let length = prelude.get_u32() as usize;
     let of_headers = prelude.get_u32() as usize;
-    let fits = length <= BYTES_MAX && length.checked_sub(PRELUDE + CHECKSUM).is_some_and(|room| of_headers <= room);
+    let fits = length <= BYTES_MAX
+        && length.checked_sub(PRELUDE_BYTES + CHECKSUM_BYTES).is_some_and(|room| of_headers <= room);
     if prelude.get_u32() != crc32fast::hash(&held[..8]) || !fits {
-        return Err(Broken);
+        return Err(MalformedStream);
     }
     if held.len() < length {
         return Ok(None);
     }
     let mut message = held.split_to(length).freeze();
-    if message.split_off(length - CHECKSUM).get_u32() != crc32fast::hash(&message) {
-        return Err(Broken);
+    if message.split_off(length - CHECKSUM_BYTES).get_u32() != crc32fast::hash(&message) {
+        return Err(MalformedStream);
     }
-    let payload = message.split_off(PRELUDE + of_headers);
-    Ok(Some(Message { texts: texts(&message[PRELUDE..]).ok_or(Broken)?, payload }))
+    let payload = message.split_off(PRELUDE_BYTES + of_headers);
+    Ok(Some(Message { texts: parse_string_headers(&message[PRELUDE_BYTES..]).ok_or(MalformedStream)?, payload }))
 }
 
-fn texts(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
+fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
     let mut found = Vec::new();
     while let Ok(of_name) = headers.try_get_u8() {
         let name = headers.split_off(..usize::from(of_name))?;
@@ -97,9 +101,9 @@ fn texts(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
 /// Converts a message to an Anthropic event. The names are from `ResponseStream` in botocore's bedrock-runtime model.
 fn event(message: &Message) -> Option<Bytes> {
     let header = |name: &str| message.texts.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
-    let payload = shape::tree(&message.payload[..]).unwrap_or_default();
+    let payload = shape::parse_tree(&message.payload[..]).unwrap_or_default();
     let data = match (header(":message-type")?, header(":event-type")) {
-        ("event", Some("chunk")) => shape::tree(&STANDARD.decode(payload["bytes"].as_str()?).ok()?)?,
+        ("event", Some("chunk")) => shape::parse_tree(&STANDARD.decode(payload["bytes"].as_str()?).ok()?)?,
         ("event", _) => json!({ "type": "ping" }),
         _ => {
             let name = header(":exception-type").or(header(":error-code")).unwrap_or("error");
@@ -139,7 +143,7 @@ mod tests {
         let mut read = Vec::new();
         for byte in hex::decode(OFFICIAL.concat()).unwrap() {
             held.extend_from_slice(&[byte]);
-            read.extend(take(&mut held).unwrap());
+            read.extend(take_message(&mut held).unwrap());
         }
         let first = Message { texts: vec![("str".into(), "some str".into())], payload: "some payload".into() };
         assert_eq!(read, [first, Message { payload: "another test payload".into(), ..Message::default() }]);
@@ -151,8 +155,15 @@ mod tests {
         for at in 0..whole.len() {
             let mut changed = BytesMut::from(&whole[..]);
             changed[at] ^= 0x40;
-            assert_eq!(take(&mut changed), Err(Broken), "{at}");
+            assert_eq!(take_message(&mut changed), Err(MalformedStream), "{at}");
         }
-        assert_eq!([texts(b"\x09a"), texts(b"\x01a\x07\xff\xffb"), texts(b"\x01a\x60")], [None, None, None]);
+        assert_eq!(
+            [
+                parse_string_headers(b"\x09a"),
+                parse_string_headers(b"\x01a\x07\xff\xffb"),
+                parse_string_headers(b"\x01a\x60")
+            ],
+            [None, None, None]
+        );
     }
 }

@@ -3,17 +3,17 @@
 
 use super::payload::{Payload, PayloadBody};
 use super::pool::{Connection, Trust};
-use super::{Answer, Client, address, cloud_request, error_normalization, note_pace};
+use super::{Client, UpstreamResponse, address, cloud_request, error_normalization, record_rate_limits};
 use crate::error::Error;
 use crate::replicas::Replica;
-use crate::routing::{CallFailure, Cause, FailureKind, Place, Target};
-use crate::send_gate::Gate;
+use crate::routing::{CallFailure, Cause, FailureKind, Target, TargetLocation};
+use crate::send_gate::SendGate;
 use http::{HeaderMap, Method, Request, StatusCode};
 use reqwest::Url;
 use tokio::time::Instant;
 
 /// The error codes for a process or system that has run out of file descriptors (errno(3): EMFILE, ENFILE).
-const NO_MORE_FILES: [i32; 2] = [24, 23];
+const FD_EXHAUSTED_ERRNOS: [i32; 2] = [24, 23];
 
 /// The outcome of getting a connection for a request. A failure is reported when the request is sent, like any other
 /// upstream failure.
@@ -38,7 +38,7 @@ pub struct Destination<'a> {
 impl<'a> Destination<'a> {
     /// Returns the base URL, or `None` if the target is not reached over HTTP.
     pub(super) fn base(self) -> Option<&'a Url> {
-        let Place::Http { base, .. } = &self.target.place else { return None };
+        let TargetLocation::Http { base, .. } = &self.target.place else { return None };
         Some(self.replica.map_or(base, |replica| &replica.base))
     }
 
@@ -67,7 +67,7 @@ impl Client {
     /// Returns a connection without waiting. Reuses `kept` if it is still usable, and otherwise takes a free
     /// connection.
     pub fn try_checkout(&self, destination: Destination<'_>, kept: Option<Checkout>) -> Option<Checkout> {
-        self.usable_now(destination.base()?, trust(destination.target), kept)
+        self.reuse_or_checkout(destination.base()?, trust(destination.target), kept)
     }
 
     /// Waits for a connection, for about `upstream.connect_timeout_ms` at most. Returns `None` if the destination needs
@@ -88,7 +88,7 @@ impl Client {
         }
     }
 
-    fn usable_now(&self, base: &Url, trust: Trust, kept: Option<Checkout>) -> Option<Checkout> {
+    fn reuse_or_checkout(&self, base: &Url, trust: Trust, kept: Option<Checkout>) -> Option<Checkout> {
         let mut kept = kept;
         let is_stale =
             |kept: &mut Checkout| kept.0.as_mut().is_ok_and(|connection| !connection.is_usable_for(base, trust));
@@ -97,7 +97,12 @@ impl Client {
     }
 
     /// Sends a request if it passes its gate, and waits for the response head.
-    pub(super) async fn execute(&self, exchange: Exchange<'_>, gate: Gate, deadline: Instant) -> Result<Answer, Error> {
+    pub(super) async fn execute(
+        &self,
+        exchange: Exchange<'_>,
+        gate: SendGate,
+        deadline: Instant,
+    ) -> Result<UpstreamResponse, Error> {
         let Exchange { target, base, path, headers, body, checkout } = exchange;
         let started = Instant::now();
         let until = deadline.min(started + self.first_byte_max);
@@ -105,24 +110,27 @@ impl Client {
         *request.method_mut() = Method::POST;
         *request.headers_mut() = headers;
         *request.uri_mut() = address::request_target(base, path)
-            .map_err(|cause| note_failure(target, &gate, &CallFailure::connect(cause)))?;
-        let connection = match self.usable_now(base, trust(target), checkout) {
+            .map_err(|cause| record_failure(target, &gate, &CallFailure::connect(cause)))?;
+        let connection = match self.reuse_or_checkout(base, trust(target), checkout) {
             Some(checkout) => checkout.0,
             None if gate.has_closed() => return Err(Error::UpstreamUnreachable),
             None => Box::pin(self.pool.checkout(base, trust(target))).await,
         };
-        let connection = connection.map_err(|failure| note_failure(target, &gate, &failure))?;
+        let connection = connection.map_err(|failure| record_failure(target, &gate, &failure))?;
         // Nothing may wait between the gate and the first poll of `send`. If the gate is closed, the connection returns
         // to the pool.
-        if !gate.pass() {
+        if !gate.try_pass() {
             return Err(Error::UpstreamUnreachable);
         }
         match tokio::time::timeout_at(until, connection.send(request, Some(gate.clone()))).await {
-            Ok(Ok(answer)) => Ok(note_response(target, answer, started).await),
-            Ok(Err(failure)) => Err(note_failure(target, &gate, &failure)),
+            Ok(Ok(answer)) => Ok(record_response(target, answer, started).await),
+            Ok(Err(failure)) => Err(record_failure(target, &gate, &failure)),
             Err(_) => {
-                target.supplier.iter().for_each(|supplier| supplier.note_call(None));
-                target.faults.note(Cause::Timeout, format!("timed out after {:.0} s", started.elapsed().as_secs_f64()));
+                target.supplier.iter().for_each(|supplier| supplier.record_call(None));
+                target.faults.record_failure(
+                    Cause::Timeout,
+                    format!("timed out after {:.0} s", started.elapsed().as_secs_f64()),
+                );
                 Err(Error::UpstreamTimeout)
             }
         }
@@ -130,23 +138,23 @@ impl Client {
 }
 
 /// Records a response in the target's health and rate limit state, and normalizes its status.
-async fn note_response(target: &Target, mut answer: Answer, started: Instant) -> Answer {
+async fn record_response(target: &Target, mut answer: UpstreamResponse, started: Instant) -> UpstreamResponse {
     if let Some(supplier) = &target.supplier {
-        supplier.note_call(answer.status().is_success().then(|| started.elapsed()));
+        supplier.record_call(answer.status().is_success().then(|| started.elapsed()));
     }
     if let Some(cloud) = &target.cloud {
-        answer = Box::pin(cloud_request::as_of_vendor(cloud, answer)).await;
+        answer = Box::pin(cloud_request::normalize_response(cloud, answer)).await;
     }
     let status = answer.status().as_u16();
     if status >= 500 || status == 401 {
-        target.faults.note(Cause::Status, format!("HTTP status {status}"));
+        target.faults.record_failure(Cause::Status, format!("HTTP status {status}"));
     } else {
-        target.faults.went_well();
+        target.faults.record_success();
     }
-    let mut answer = error_normalization::read(answer, target.dialect.family()).await;
+    let mut answer = error_normalization::normalize(answer, target.dialect.family()).await;
     let normalized = if is_cloudflare_error(status) { StatusCode::BAD_GATEWAY } else { answer.status() };
     *answer.status_mut() = normalized;
-    note_pace(target, &mut answer);
+    record_rate_limits(target, &mut answer);
     answer
 }
 
@@ -159,24 +167,26 @@ fn is_cloudflare_error(status: u16) -> bool {
 }
 
 /// Records a failure in the gate and in the target's health, and returns the error for the client.
-fn note_failure(target: &Target, gate: &Gate, failure: &CallFailure) -> Error {
+fn record_failure(target: &Target, gate: &SendGate, failure: &CallFailure) -> Error {
     let os_error = |cause: &(dyn std::error::Error + 'static)| cause.downcast_ref::<std::io::Error>()?.raw_os_error();
     let error = match failure.kind {
         FailureKind::Unprocessed(why) => {
-            gate.note_unprocessed(why);
+            gate.mark_unprocessed(why);
             return Error::UpstreamClosed;
         }
         FailureKind::IdleClose => return Error::UpstreamClosed,
         // This node is at fault, not the target.
-        _ if failure.causes().filter_map(os_error).any(|code| NO_MORE_FILES.contains(&code)) => return Error::NoRoom,
+        _ if failure.causes().filter_map(os_error).any(|code| FD_EXHAUSTED_ERRNOS.contains(&code)) => {
+            return Error::NoRoom;
+        }
         FailureKind::Connect => Error::UpstreamUnreachable,
         FailureKind::Broken if failure.is_timeout() => Error::UpstreamTimeout,
         FailureKind::Broken => Error::UpstreamCut,
     };
     if failure.is_duplicate {
-        gate.note_duplicate_failure();
+        gate.mark_duplicate_failure();
     }
-    target.supplier.iter().for_each(|supplier| supplier.note_call(None));
-    target.faults.note(Cause::of(failure), failure.root());
+    target.supplier.iter().for_each(|supplier| supplier.record_call(None));
+    target.faults.record_failure(Cause::from_failure(failure), failure.root_cause());
     error
 }

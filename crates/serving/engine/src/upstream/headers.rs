@@ -12,15 +12,15 @@ use std::sync::LazyLock;
 const NAMES_MAX: usize = 200;
 
 /// The headers that propagate a trace context. Source: <https://www.w3.org/TR/trace-context/>, 4.2.
-const OF_TRACE: [&str; 2] = ["traceparent", "tracestate"];
+const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
 /// The names of withheld client headers that have already been logged.
 #[derive(Debug, Default)]
-pub struct HeldBack(Mutex<HashSet<HeaderName>>);
+pub struct WithheldHeaders(Mutex<HashSet<HeaderName>>);
 
-impl HeldBack {
+impl WithheldHeaders {
     /// Logs each withheld header name once, with the setting that would forward it.
-    fn note(&self, names: &[&HeaderName]) {
+    fn log_once(&self, names: &[&HeaderName]) {
         let mut known = self.0.lock();
         let room = NAMES_MAX.saturating_sub(known.len());
         let new: Vec<&str> = names.iter().filter(|name| !known.contains(**name)).map(|name| name.as_str()).collect();
@@ -41,17 +41,22 @@ impl HeldBack {
 ///
 /// Values are copied, so that a queued request does not retain its connection's read buffer. The map reserves no extra
 /// capacity.
-pub fn kept(headers: &HeaderMap, family: Family, patterns: &[HeaderPattern], held_back: &HeldBack) -> HeaderMap {
+pub fn forwardable_headers(
+    headers: &HeaderMap,
+    family: Family,
+    patterns: &[HeaderPattern],
+    held_back: &WithheldHeaders,
+) -> HeaderMap {
     let named = headers.get_all(header::CONNECTION);
     let named: Vec<&str> = named.iter().filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(',')).collect();
     let is_named = |name: &HeaderName| named.iter().any(|other| other.trim().eq_ignore_ascii_case(name.as_str()));
     let mut unknown = Vec::new();
     let mut kept = HeaderMap::new();
     for (name, value) in headers {
-        if never_goes_on(name) || is_named(name) {
+        if is_never_forwarded(name) || is_named(name) {
             continue;
         }
-        if is_plain(name) || family.vendor().knows_header(name.as_str()) || fits(patterns, name) {
+        if is_generic_header(name) || family.vendor().accepts_header(name.as_str()) || matches_any(patterns, name) {
             let copy = HeaderValue::from_bytes(value.as_bytes());
             kept.append(name.clone(), copy.unwrap_or_else(|_| value.clone()));
         } else {
@@ -59,7 +64,7 @@ pub fn kept(headers: &HeaderMap, family: Family, patterns: &[HeaderPattern], hel
         }
     }
     if !unknown.is_empty() {
-        held_back.note(&unknown);
+        held_back.log_once(&unknown);
     }
     kept
 }
@@ -69,8 +74,12 @@ pub fn kept(headers: &HeaderMap, family: Family, patterns: &[HeaderPattern], hel
 pub fn for_target(kept: &HeaderMap, target: &Target, is_translated: bool) -> HeaderMap {
     let family = target.dialect.family();
     let goes_on = |name: &HeaderName| {
-        let is_own = if is_translated { is_of_trace(name) } else { is_plain(name) || knows(family, name) };
-        is_own || fits(&target.client_headers, name)
+        let is_own = if is_translated {
+            is_trace_header(name)
+        } else {
+            is_generic_header(name) || is_vendor_header(family, name)
+        };
+        is_own || matches_any(&target.client_headers, name)
     };
     let mut headers = HeaderMap::with_capacity(kept.len() + 4);
     for (name, value) in kept.iter().filter(|(name, _)| goes_on(name)) {
@@ -83,29 +92,29 @@ pub fn for_target(kept: &HeaderMap, target: &Target, is_translated: bool) -> Hea
     headers
 }
 
-fn knows(family: Family, name: &HeaderName) -> bool {
-    family.vendor().knows_header(name.as_str())
+fn is_vendor_header(family: Family, name: &HeaderName) -> bool {
+    family.vendor().accepts_header(name.as_str())
 }
 
-fn fits(patterns: &[HeaderPattern], name: &HeaderName) -> bool {
-    patterns.iter().any(|pattern| pattern.fits(name.as_str()))
+fn matches_any(patterns: &[HeaderPattern], name: &HeaderName) -> bool {
+    patterns.iter().any(|pattern| pattern.matches(name.as_str()))
 }
 
-fn is_of_trace(name: &HeaderName) -> bool {
-    OF_TRACE.contains(&name.as_str())
+fn is_trace_header(name: &HeaderName) -> bool {
+    TRACE_HEADERS.contains(&name.as_str())
 }
 
 /// Returns whether a header is understood by every server and does not identify a user.
-fn is_plain(name: &HeaderName) -> bool {
-    matches!(*name, header::CONTENT_TYPE | header::ACCEPT | header::USER_AGENT) || is_of_trace(name)
+fn is_generic_header(name: &HeaderName) -> bool {
+    matches!(*name, header::CONTENT_TYPE | header::ACCEPT | header::USER_AGENT) || is_trace_header(name)
 }
 
 /// Returns whether a header is never forwarded, regardless of settings: hop-by-hop headers, credentials and the
 /// gateway's own headers.
 ///
 /// `Accept-Encoding` is also dropped, because responses are parsed as they are relayed.
-fn never_goes_on(name: &HeaderName) -> bool {
-    is_of_connection(name)
+fn is_never_forwarded(name: &HeaderName) -> bool {
+    is_hop_by_hop(name)
         || matches!(
             *name,
             header::HOST
@@ -120,14 +129,14 @@ fn never_goes_on(name: &HeaderName) -> bool {
 }
 
 /// Returns whether a header is hop-by-hop. Source: RFC 9110, 7.6.1.
-fn is_of_connection(name: &HeaderName) -> bool {
+fn is_hop_by_hop(name: &HeaderName) -> bool {
     matches!(*name, header::CONNECTION | header::TRANSFER_ENCODING | header::TE | header::TRAILER | header::UPGRADE)
         || matches!(name.as_str(), "keep-alive" | "proxy-connection" | "proxy-authorization" | "proxy-authenticate")
 }
 
 /// Returns whether a header applies to the upstream's origin rather than the gateway's: CORS, HSTS and alternative
 /// services.
-fn is_of_address(name: &HeaderName) -> bool {
+fn is_origin_specific(name: &HeaderName) -> bool {
     matches!(*name, header::STRICT_TRANSPORT_SECURITY | header::ALT_SVC) || name.as_str().starts_with("access-control-")
 }
 
@@ -139,7 +148,7 @@ fn is_of_address(name: &HeaderName) -> bool {
 /// - Headers that the gateway writes itself.
 /// - Cookies, which would be shared by all clients.
 /// - After a translation, the headers of the upstream's API format.
-pub fn passed_back(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
+pub fn headers_for_client(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
     let mut passed = HeaderMap::with_capacity(headers.len() + 18);
     for (name, value) in headers {
         let text = name.as_str();
@@ -151,7 +160,7 @@ pub fn passed_back(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
         let is_theirs = is_translated
             && (*name == header::CONTENT_TYPE
                 || ["anthropic-", "openai-", "x-goog-", "x-gemini-"].iter().any(|start| text.starts_with(start)));
-        if !is_ours && !is_theirs && !is_of_connection(name) && !is_of_address(name) {
+        if !is_ours && !is_theirs && !is_hop_by_hop(name) && !is_origin_specific(name) {
             passed.append(name.clone(), value.clone());
         }
     }
@@ -162,14 +171,14 @@ pub fn passed_back(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
 ///
 /// Sources: platform.openai.com/docs/api-reference/debugging-requests, docs.anthropic.com/en/api/errors,
 /// learn.microsoft.com/azure/api-management (`apim-request-id`), and Amazon Bedrock.
-static THEIR_IDS: LazyLock<[HeaderName; 6]> = LazyLock::new(|| {
+static PROVIDER_ID_HEADERS: LazyLock<[HeaderName; 6]> = LazyLock::new(|| {
     ["x-request-id", "request-id", "apim-request-id", "x-ms-request-id", "x-amzn-requestid", "cf-ray"]
         .map(HeaderName::from_static)
 });
 
 /// Returns the provider's request ID from the response headers.
-pub fn id_at_provider(headers: &HeaderMap) -> Option<&HeaderValue> {
-    THEIR_IDS.iter().find_map(|name| headers.get(name)).filter(|id| id.len() <= 200)
+pub fn provider_request_id(headers: &HeaderMap) -> Option<&HeaderValue> {
+    PROVIDER_ID_HEADERS.iter().find_map(|name| headers.get(name)).filter(|id| id.len() <= 200)
 }
 
 #[cfg(test)]
@@ -224,15 +233,15 @@ mod tests {
             "helicone-auth",
         ]);
         sent.insert("connection", HeaderValue::from_static("keep-alive, X-Private"));
-        let held = HeldBack::default();
+        let held = WithheldHeaders::default();
         let common = ["content-type", "traceparent", "tracestate"];
         for (family, own) in Family::ALL.into_iter().zip(["openai-beta", "anthropic-beta", "x-goog-api-client"]) {
             let mut expected = [&common[..], &[own]].concat();
             expected.sort_unstable();
-            assert_eq!(names(&kept(&sent, family, &[], &held)), expected);
+            assert_eq!(names(&forwardable_headers(&sent, family, &[], &held)), expected);
         }
         let patterns = ["X-Title", "Helicone-*", "Authorization"].map(|pattern| pattern.parse().unwrap());
-        let more = kept(&sent, Family::Anthropic, &patterns, &held);
+        let more = forwardable_headers(&sent, Family::Anthropic, &patterns, &held);
         assert_eq!(
             names(&more),
             ["anthropic-beta", "content-type", "helicone-auth", "traceparent", "tracestate", "x-title"]
@@ -250,7 +259,7 @@ mod tests {
             "content-type",
             "x-ratelimit-limit-requests",
         ]);
-        assert_eq!(names(&passed_back(&said, false)), ["content-type", "openai-version"]);
-        assert_eq!(names(&passed_back(&said, true)), [""; 0]);
+        assert_eq!(names(&headers_for_client(&said, false)), ["content-type", "openai-version"]);
+        assert_eq!(names(&headers_for_client(&said, true)), [""; 0]);
     }
 }

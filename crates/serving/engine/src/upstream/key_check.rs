@@ -3,7 +3,7 @@
 //! Source: platform.openai.com, platform.claude.com and ai.google.dev, "List models", 2026-12.
 
 use super::pool::Trust;
-use super::{Client, add_needed, address};
+use super::{Client, add_required_headers, join_url};
 use crate::routing::credential::Credential;
 use gateway_config::Dialect;
 use http::Method;
@@ -16,7 +16,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of testing a provider API key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyTrial {
+pub enum KeyCheckResult {
     /// The provider accepts the key.
     Good,
     /// The provider rejected the key with this HTTP status.
@@ -29,30 +29,30 @@ pub enum KeyTrial {
 
 impl Client {
     /// Tests an API key at a provider.
-    pub async fn try_key(&self, dialect: Dialect, base: &Url, credential: Option<&Credential>) -> KeyTrial {
+    pub async fn check_key(&self, dialect: Dialect, base: &Url, credential: Option<&Credential>) -> KeyCheckResult {
         match self.list_models(dialect, base, credential).await {
             Ok(200..=299) => match self.list_models(dialect, base, None).await {
-                Ok(200..=299) => KeyTrial::Unknown("the provider lists its models even without an API key"),
-                _ => KeyTrial::Good,
+                Ok(200..=299) => KeyCheckResult::Unknown("the provider lists its models even without an API key"),
+                _ => KeyCheckResult::Good,
             },
-            Ok(status @ (401 | 403)) => KeyTrial::Refused(status),
-            Ok(status) if status == dialect.family().vendor().refuses_key_with => KeyTrial::Refused(status),
-            Ok(404 | 405) => KeyTrial::Unknown("the provider has no endpoint that lists models"),
-            Ok(status) => KeyTrial::Unanswered(format!("the provider returned HTTP status {status}")),
-            Err(cause) => KeyTrial::Unanswered(cause),
+            Ok(status @ (401 | 403)) => KeyCheckResult::Refused(status),
+            Ok(status) if status == dialect.family().vendor().refuses_key_with => KeyCheckResult::Refused(status),
+            Ok(404 | 405) => KeyCheckResult::Unknown("the provider has no endpoint that lists models"),
+            Ok(status) => KeyCheckResult::Unanswered(format!("the provider returned HTTP status {status}")),
+            Err(cause) => KeyCheckResult::Unanswered(cause),
         }
     }
 
     async fn list_models(&self, dialect: Dialect, base: &Url, credential: Option<&Credential>) -> Result<u16, String> {
-        let mut request = reqwest::Request::new(Method::GET, address(base, "/models"));
+        let mut request = reqwest::Request::new(Method::GET, join_url(base, "/models"));
         if let Some(credential) = credential {
-            credential.put(request.headers_mut());
+            credential.add_header(request.headers_mut());
         }
-        add_needed(dialect, request.headers_mut());
+        add_required_headers(dialect, request.headers_mut());
         // Opening the connection is limited by `upstream.connect_timeout_ms` alone. It returns to the pool for the
         // request below.
         drop(self.pool.checkout(base, Trust::Configured).await.map_err(|_| "the provider is unreachable")?);
-        match tokio::time::timeout(RESPONSE_TIMEOUT, self.ask(request)).await {
+        match tokio::time::timeout(RESPONSE_TIMEOUT, self.send_side_request(request)).await {
             Ok(Ok(answer)) => Ok(answer.status().as_u16()),
             Ok(Err(cause)) if cause.is_connect() => Err("the provider is unreachable".to_owned()),
             Ok(Err(_)) => Err("the provider closed the connection".to_owned()),

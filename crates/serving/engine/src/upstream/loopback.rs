@@ -1,10 +1,10 @@
 //! The built-in upstream for development. It returns deterministic responses, streamed or not, with usage in OpenAI's
 //! format and without using the network.
 
-use super::Answer;
+use super::UpstreamResponse;
 use bytes::Bytes;
 use dialects::json;
-use dialects::tokens::Piece;
+use dialects::tokens::TokenSource;
 use gateway_config::Tokenizer;
 use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -31,7 +31,7 @@ struct LoopbackRequest<'a> {
 }
 
 /// Returns the response to a chat request.
-pub(super) fn answer(body: &[u8]) -> Answer {
+pub(super) fn respond(body: &[u8]) -> UpstreamResponse {
     let asked: LoopbackRequest<'_> = match serde_json::from_slice(body) {
         Ok(asked) => asked,
         Err(cause) => {
@@ -40,7 +40,7 @@ pub(super) fn answer(body: &[u8]) -> Answer {
             return response(400, "application/json", error.to_string().into());
         }
     };
-    let reply = Reply::to(&asked);
+    let reply = Reply::for_request(&asked);
     if asked.stream == Some(true) {
         let wants_usage = asked.stream_options.as_ref().is_some_and(|options| options["include_usage"] == true);
         let events = reply.events(&asked.model, wants_usage).into_iter();
@@ -48,10 +48,10 @@ pub(super) fn answer(body: &[u8]) -> Answer {
         let body = StreamBody::new(futures_util::stream::iter(frames));
         return response(200, "text/event-stream", reqwest::Body::wrap(body));
     }
-    response(200, "application/json", reply.whole(&asked.model).to_string().into())
+    response(200, "application/json", reply.to_json(&asked.model).to_string().into())
 }
 
-fn response(status: u16, content_type: &'static str, body: reqwest::Body) -> Answer {
+fn response(status: u16, content_type: &'static str, body: reqwest::Body) -> UpstreamResponse {
     let mut response = Response::new(body);
     *response.status_mut() = http::StatusCode::from_u16(status).expect("a status of ours is valid");
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -67,13 +67,13 @@ struct Reply {
 }
 
 impl Reply {
-    fn to(asked: &LoopbackRequest<'_>) -> Self {
+    fn for_request(asked: &LoopbackRequest<'_>) -> Self {
         let mut said = String::new();
         let mut prompt_tokens = 0;
         for message in &asked.messages {
             said.clear();
-            json::texts(message.get(), &mut |piece| match piece {
-                Piece::Text(text) => {
+            json::visit_texts(message.get(), &mut |piece| match piece {
+                TokenSource::Text(text) => {
                     prompt_tokens += TOKENIZER.count(text);
                     said.push_str(text);
                 }
@@ -106,7 +106,7 @@ impl Reply {
         })
     }
 
-    fn whole(&self, model: &str) -> Value {
+    fn to_json(&self, model: &str) -> Value {
         let content = self.words.concat();
         let choice = |index| {
             json!({"index": index, "finish_reason": self.finish, "logprobs": null,

@@ -3,14 +3,14 @@
 
 mod kinds;
 
-use super::cloud_request::{CloudRequest, as_of_vendor};
-use super::{Answer, Client, add_needed, address, loopback, secret_masking};
+use super::cloud_request::{CloudRequest, normalize_response};
+use super::{Client, UpstreamResponse, add_required_headers, join_url, loopback, secret_masking};
 use crate::routing::credential::Credential;
-use crate::routing::{Place, Target};
+use crate::routing::{Target, TargetLocation};
 use bytes::{Bytes, BytesMut};
-use dialects::chat::{Block, Caching, Changes, Event};
+use dialects::chat::{Block, Event, PromptCaching, RequestChanges};
 use dialects::cloud::ClaudeHeaders;
-use dialects::{Reader, Route, Turned, Wire};
+use dialects::{Reader, Rewrites, Route, Wire};
 use futures_util::StreamExt;
 use gateway_config::redact::SentSecrets;
 use http::Method;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The timeout for each test request.
-const WITHIN: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum size of a test response. A larger response cannot be a valid reply to the test.
 const BYTES_MAX: usize = 1 << 20;
@@ -32,7 +32,7 @@ const MESSAGE_CHARS_MAX: usize = 320;
 
 /// The result of one test request.
 #[derive(Clone, Debug, Serialize)]
-pub struct ModelTrial {
+pub struct ModelCheckResult {
     /// The name of the test: `plain`, `stream`, `tool`, `embeddings`, or another endpoint type.
     pub call: &'static str,
     /// Whether the model returned the expected result.
@@ -46,8 +46,8 @@ pub struct ModelTrial {
 
 impl Client {
     /// Runs all chat tests on a target's model. If they all fail, tries embeddings and then other endpoint types.
-    pub async fn try_model(&self, target: &Target, model: &str) -> Vec<ModelTrial> {
-        let model = &*target.model_named(&model.into());
+    pub async fn check_model(&self, target: &Target, model: &str) -> Vec<ModelCheckResult> {
+        let model = &*target.upstream_model(&model.into());
         let mut asked = vec![json!({}), json!({ "stream": true }), json!({})];
         let parameters =
             json!({ "type": "object", "properties": { "word": { "type": "string" } }, "required": ["word"] });
@@ -57,14 +57,14 @@ impl Client {
         let calls = ["plain", "stream", "tool"].into_iter().zip(asked).map(|(call, mut body)| {
             body["model"] = model.into();
             body["messages"] = json!([{ "role": "user", "content": "Say the word OK." }]);
-            self.try_call(target, model, (call, Wire::Chat), body)
+            self.run_check(target, model, (call, Wire::Chat), body)
         });
         let tried = futures_util::future::join_all(calls).await;
         if tried.iter().any(|tried| tried.works) || target.wire(Wire::Embeddings).is_none() {
             return tried;
         }
         let body = json!({ "model": model, "input": "OK" });
-        let embeds = self.try_call(target, model, ("embeddings", Wire::Embeddings), body).await;
+        let embeds = self.run_check(target, model, ("embeddings", Wire::Embeddings), body).await;
         if embeds.works {
             return vec![embeds];
         }
@@ -78,17 +78,17 @@ impl Client {
         if !tried.iter().all(|tried| tried.why.as_ref().is_some_and(is_other)) {
             return tried;
         }
-        self.try_kinds(target, model).await.map_or(tried, |other| vec![other])
+        self.check_other_endpoints(target, model).await.map_or(tried, |other| vec![other])
     }
 
-    async fn try_call(&self, target: &Target, model: &str, of: (&'static str, Wire), body: Value) -> ModelTrial {
+    async fn run_check(&self, target: &Target, model: &str, of: (&'static str, Wire), body: Value) -> ModelCheckResult {
         let began = Instant::now();
-        let outcome = match tokio::time::timeout(WITHIN, self.call(target, model, of, &body)).await {
+        let outcome = match tokio::time::timeout(REQUEST_TIMEOUT, self.call(target, model, of, &body)).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(format!("timed out after {} s", WITHIN.as_secs())),
+            Err(_) => Err(format!("timed out after {} s", REQUEST_TIMEOUT.as_secs())),
         };
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        ModelTrial { call: of.0, works: outcome.is_ok(), why: outcome.err(), took_ms }
+        ModelCheckResult { call: of.0, works: outcome.is_ok(), why: outcome.err(), took_ms }
     }
 
     async fn call(
@@ -99,16 +99,21 @@ impl Client {
         body: &Value,
     ) -> Result<(), String> {
         let body = Bytes::from(body.to_string());
-        let route = Route::of(asked_in);
-        let asked = Wire::head(&route, &body).map_err(|error| error.to_string())?;
+        let route = Route::from_wire(asked_in);
+        let asked = Wire::parse_outline(&route, &body).map_err(|error| error.to_string())?;
         let wire = target.wire(asked_in).ok_or("the provider does not support this endpoint")?;
         let (wire, profile) = target.profile(asked_in, wire, model);
-        let changes =
-            Changes { model, output_max: None, output_field: target.output_field, profile, caching: Caching::Off };
-        let written = dialects::outgoing(&asked, &body, wire, changes).map_err(|error| error.to_string())?;
+        let changes = RequestChanges {
+            model,
+            output_max: None,
+            output_field: target.output_field,
+            profile,
+            caching: PromptCaching::Off,
+        };
+        let written = dialects::build_upstream_body(&asked, &body, wire, changes).map_err(|error| error.to_string())?;
         let api = target.cloud.as_ref().map(|cloud| cloud.api);
-        let body = written.body.joined();
-        let fitted = api.map(|api| api.fitted(wire, model, &body, &ClaudeHeaders::default())).transpose();
+        let body = written.body.to_bytes();
+        let fitted = api.map(|api| api.adapt_request(wire, model, &body, &ClaudeHeaders::default())).transpose();
         let body = fitted.map_err(|error| error.to_string())?.flatten().map_or(body, Bytes::from);
         let path =
             api.map_or_else(|| wire.path(model, call == "stream"), |api| api.path(wire, model, call == "stream"));
@@ -116,14 +121,16 @@ impl Client {
         let status = answer.status();
         let whole = read(answer).await?;
         let outcome = if !status.is_success() {
-            let message = dialects::failure(wire.family(), status.as_u16(), &whole).message;
+            let message = dialects::parse_error(wire.family(), status.as_u16(), &whole).message;
             Err(format!("HTTP status {}: {message}", status.as_u16()))
-        } else if let Some(failed) = dialects::failed_answer(asked_in, wire, &whole).filter(|_| call != "stream") {
+        } else if let Some(failed) =
+            dialects::detect_failed_response(asked_in, wire, &whole).filter(|_| call != "stream")
+        {
             Err(failed.failure.message)
         } else if wire.is_embedding() {
             Ok(())
         } else {
-            judge(call, wire, written.turned, &whole)
+            validate_response(call, wire, written.turned, &whole)
         };
         // The body is already masked, but decoding its JSON escapes can reveal another copy of a secret.
         outcome.map_err(|why| {
@@ -137,11 +144,11 @@ impl Client {
         target: &Target,
         path: &str,
         (media_type, body): (HeaderValue, Bytes),
-    ) -> Result<(Answer, SentSecrets), String> {
+    ) -> Result<(UpstreamResponse, SentSecrets), String> {
         let (base, credentials) = match &target.place {
-            Place::Http { base, credentials } => (base, credentials),
-            Place::Loopback => return Ok((loopback::answer(&body), SentSecrets::default())),
-            Place::Marketplace => {
+            TargetLocation::Http { base, credentials } => (base, credentials),
+            TargetLocation::Loopback => return Ok((loopback::respond(&body), SentSecrets::default())),
+            TargetLocation::Marketplace => {
                 return Err(
                     "marketplace models cannot be tested because a supplier is chosen for each request".to_owned()
                 );
@@ -149,44 +156,44 @@ impl Client {
         };
         if let Some(cloud) = &target.cloud {
             let headers = http::HeaderMap::from_iter([(CONTENT_TYPE, media_type)]);
-            let body = dialects::Pieces::from(body).into();
+            let body = dialects::SegmentedBytes::from(body).into();
             return self.post_to_cloud(CloudRequest { target, cloud, base, path, headers, body }).await;
         }
-        let mut request = reqwest::Request::new(Method::POST, address(base, path));
+        let mut request = reqwest::Request::new(Method::POST, join_url(base, path));
         request.headers_mut().insert(CONTENT_TYPE, media_type);
-        let credential = credentials.in_force().credential;
+        let credential = credentials.active().credential;
         if let Some(credential) = &credential {
-            credential.put(request.headers_mut());
+            credential.add_header(request.headers_mut());
         }
-        add_needed(target.dialect, request.headers_mut());
+        add_required_headers(target.dialect, request.headers_mut());
         *request.body_mut() = Some(body.into());
         let secrets = SentSecrets::new(credential.as_ref().map_or(&[], Credential::key), base);
-        Ok((secret_masking::without_all(self.ask_provider(request).await?, &secrets), secrets))
+        Ok((secret_masking::mask_secrets(self.send_check_request(request).await?, &secrets), secrets))
     }
 
-    async fn post_to_cloud(&self, asked: CloudRequest<'_>) -> Result<(Answer, SentSecrets), String> {
+    async fn post_to_cloud(&self, asked: CloudRequest<'_>) -> Result<(UpstreamResponse, SentSecrets), String> {
         let why = || Some(asked.target.identity()?.failure()?.why);
-        let shown = self.shown(asked.target).await;
+        let shown = self.cloud_credential(asked.target).await;
         let shown = shown.map_err(|_| {
             format!("cannot get a cloud access token: {}", why().as_deref().unwrap_or("the request timed out"))
         })?;
         let (base, path, headers) = asked.head(&shown).await.map_err(|error| error.to_string())?;
-        let mut request = reqwest::Request::new(Method::POST, address(base, &path));
-        (*request.headers_mut(), *request.body_mut()) = (headers, Some(asked.body.joined().into()));
-        let answer = as_of_vendor(asked.cloud, self.ask_provider(request).await?).await;
+        let mut request = reqwest::Request::new(Method::POST, join_url(base, &path));
+        (*request.headers_mut(), *request.body_mut()) = (headers, Some(asked.body.to_bytes().into()));
+        let answer = normalize_response(asked.cloud, self.send_check_request(request).await?).await;
         let secrets = SentSecrets::new(shown.secret(), asked.base);
-        Ok((secret_masking::without_all(answer, &secrets), secrets))
+        Ok((secret_masking::mask_secrets(answer, &secrets), secrets))
     }
 
-    async fn ask_provider(&self, request: reqwest::Request) -> Result<Answer, String> {
-        self.ask(request).await.map_err(|cause| match cause.is_connect() {
+    async fn send_check_request(&self, request: reqwest::Request) -> Result<UpstreamResponse, String> {
+        self.send_side_request(request).await.map_err(|cause| match cause.is_connect() {
             true => "cannot connect to the provider; check the base URL".to_owned(),
             false => "the provider closed the connection".to_owned(),
         })
     }
 }
 
-async fn read(answer: Answer) -> Result<Bytes, String> {
+async fn read(answer: UpstreamResponse) -> Result<Bytes, String> {
     let mut body = answer.into_body().into_data_stream();
     let mut whole = BytesMut::new();
     while let Some(piece) = body.next().await {
@@ -199,16 +206,16 @@ async fn read(answer: Answer) -> Result<Bytes, String> {
 }
 
 /// Checks that a response contains what the test requested.
-fn judge(call: &str, wire: Wire, turned: Turned, whole: &[u8]) -> Result<(), String> {
-    let mut reader = Reader::new(wire, "trial").turning(turned);
+fn validate_response(call: &str, wire: Wire, turned: Rewrites, whole: &[u8]) -> Result<(), String> {
+    let mut reader = Reader::new(wire, "trial").with_rewrites(turned);
     let mut events = Vec::new();
     if call == "stream" {
         let lines = whole.split(|&byte| byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
         for data in lines {
-            reader.event(data, &mut events).map_err(|problem| format!("a stream event {problem}"))?;
+            reader.parse_event(data, &mut events).map_err(|problem| format!("a stream event {problem}"))?;
         }
     } else {
-        reader.answer(whole, &mut events).map_err(|problem| format!("the response {problem}"))?;
+        reader.parse_response(whole, &mut events).map_err(|problem| format!("the response {problem}"))?;
     }
     let failed = events.iter().find_map(|event| if let Event::Failed(failed) = event { Some(failed) } else { None });
     if let Some(failed) = failed {

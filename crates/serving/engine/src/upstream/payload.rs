@@ -1,7 +1,7 @@
 //! The body of an upstream request: bytes in memory, followed by the files of a form.
 
 use bytes::Bytes;
-use dialects::Pieces;
+use dialects::SegmentedBytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,26 +24,26 @@ pub trait Files: std::fmt::Debug + Send + Sync {
 /// An upstream request body: bytes in memory, followed by the files of a form.
 #[derive(Clone, Debug, Default)]
 pub struct Payload {
-    pub pieces: Pieces,
+    pub pieces: SegmentedBytes,
     pub upload: Option<Arc<dyn Files>>,
 }
 
 impl Payload {
     /// Returns the in-memory part as one buffer.
-    pub(super) fn joined(&self) -> Bytes {
-        self.pieces.joined()
+    pub(super) fn to_bytes(&self) -> Bytes {
+        self.pieces.to_bytes()
     }
 }
 
-impl From<Pieces> for Payload {
-    fn from(pieces: Pieces) -> Self {
+impl From<SegmentedBytes> for Payload {
+    fn from(pieces: SegmentedBytes) -> Self {
         Self { pieces, upload: None }
     }
 }
 
 /// A payload while it is being sent.
 pub(super) struct PayloadBody {
-    pieces: <Pieces as IntoIterator>::IntoIter,
+    pieces: <SegmentedBytes as IntoIterator>::IntoIter,
     upload: Option<Arc<dyn Files>>,
     /// The task that is reading the next block of the files.
     reading: Option<JoinHandle<std::io::Result<Bytes>>>,

@@ -14,10 +14,10 @@ mod http1;
 mod http2;
 mod origin;
 
-use super::Answer;
+use super::UpstreamResponse;
 use super::proxy::ProxyRules;
 use crate::routing::CallFailure;
-use crate::send_gate::Gate;
+use crate::send_gate::SendGate;
 use dialer::{Dialer, Endpoint};
 use http::header::ACCEPT;
 use http::{HeaderValue, Request};
@@ -178,8 +178,8 @@ impl Connection {
     pub(super) async fn send(
         self,
         mut request: Request<reqwest::Body>,
-        gate: Option<Gate>,
-    ) -> Result<Answer, CallFailure> {
+        gate: Option<SendGate>,
+    ) -> Result<UpstreamResponse, CallFailure> {
         request.headers_mut().entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
         match &self.transport {
             Some(Transport::Http2(shared)) => http2::send(shared.clone(), self, request, gate).await,

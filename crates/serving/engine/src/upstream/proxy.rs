@@ -8,7 +8,7 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use reqwest::{ClientBuilder, NoProxy, Proxy, Url};
 use std::sync::Arc;
 
-const INVALID: &str = "upstream.proxy must be an http:// or https:// URL, \"none\", or empty";
+const INVALID_PROXY_MESSAGE: &str = "upstream.proxy must be an http:// or https:// URL, \"none\", or empty";
 
 /// The proxy settings of this process. It has no `Debug`, because a proxy URL can contain a password.
 #[derive(Clone)]
@@ -37,11 +37,12 @@ impl ProxyRules {
                 }
                 parsed
             }),
-            url => Some(parse(url).ok_or(INVALID)?),
+            url => Some(parse(url).ok_or(INVALID_PROXY_MESSAGE)?),
         };
         let Some(url) = url else { return Ok(Self { matcher: Arc::new(Matcher::builder().build()), proxy: None }) };
         let exempt = first_set(&["NO_PROXY", "no_proxy"]).unwrap_or_default();
-        let proxy = Proxy::https(url.as_str()).map_err(|_| INVALID)?.no_proxy(NoProxy::from_string(&exempt));
+        let proxy =
+            Proxy::https(url.as_str()).map_err(|_| INVALID_PROXY_MESSAGE)?.no_proxy(NoProxy::from_string(&exempt));
         Ok(Self { matcher: Arc::new(Matcher::builder().https(url.as_str()).no(exempt).build()), proxy: Some(proxy) })
     }
 
@@ -92,6 +93,6 @@ mod tests {
     #[test]
     fn an_unusable_setting_is_rejected_without_showing_its_password() {
         let error = ProxyRules::new("ftp://user:hunter2@proxy", |_| None).err().unwrap();
-        assert_eq!(error, INVALID);
+        assert_eq!(error, INVALID_PROXY_MESSAGE);
     }
 }

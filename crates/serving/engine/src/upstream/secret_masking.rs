@@ -1,7 +1,7 @@
 //! Removes the API key and the base URL's secrets from an upstream error, because some providers repeat what they
 //! received.
 
-use super::Answer;
+use super::UpstreamResponse;
 use crate::routing::credential::Credential;
 use bytes::{Bytes, BytesMut};
 use gateway_config::redact::{PLACEHOLDER, SentSecrets};
@@ -13,24 +13,24 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 /// Removes a credential and the secrets of `base` from the headers and body of an error. Other responses are unchanged.
-pub(super) fn masked(answer: Answer, sent: Option<&Credential>, base: &Url) -> Answer {
-    without(answer, sent.map_or(&[], Credential::key), base)
+pub(super) fn mask_credential(answer: UpstreamResponse, sent: Option<&Credential>, base: &Url) -> UpstreamResponse {
+    mask_key(answer, sent.map_or(&[], Credential::key), base)
 }
 
-/// Removes secrets like [`masked`], for a key or token that is given as bytes.
-pub(super) fn without(answer: Answer, key: &[u8], base: &Url) -> Answer {
+/// Removes secrets like [`mask_credential`], for a key or token that is given as bytes.
+pub(super) fn mask_key(answer: UpstreamResponse, key: &[u8], base: &Url) -> UpstreamResponse {
     if !answer.status().is_client_error() && !answer.status().is_server_error() {
         return answer;
     }
-    without_all(answer, &SentSecrets::new(key, base))
+    mask_secrets(answer, &SentSecrets::new(key, base))
 }
 
 /// Removes secrets from a response with any status.
-pub(super) fn without_all(answer: Answer, secrets: &SentSecrets) -> Answer {
-    secrets.iter().fold(answer, |answer, secret| without_one(answer, secret.as_bytes()))
+pub(super) fn mask_secrets(answer: UpstreamResponse, secrets: &SentSecrets) -> UpstreamResponse {
+    secrets.iter().fold(answer, |answer, secret| mask_one_secret(answer, secret.as_bytes()))
 }
 
-fn without_one(mut answer: Answer, key: &[u8]) -> Answer {
+fn mask_one_secret(mut answer: UpstreamResponse, key: &[u8]) -> UpstreamResponse {
     for value in answer.headers_mut().values_mut() {
         if memmem::find(value.as_bytes(), key).is_some() {
             *value = HeaderValue::from_static(PLACEHOLDER);
@@ -63,7 +63,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
             // Trailers are dropped, because clients do not need them.
             let Ok(data) = frame.into_data() else { continue };
             this.held.extend_from_slice(&data);
-            let passed = pass(&mut this.held, &this.key);
+            let passed = drain_masked(&mut this.held, &this.key);
             if !passed.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(passed))));
             }
@@ -72,7 +72,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
 }
 
 /// Drains `held` except for a trailing prefix of the key, and replaces each complete key with the placeholder.
-fn pass(held: &mut BytesMut, key: &[u8]) -> Bytes {
+fn drain_masked(held: &mut BytesMut, key: &[u8]) -> Bytes {
     let mut passed = BytesMut::new();
     while let Some(at) = memmem::find(held, key) {
         passed.extend_from_slice(&held.split_to(at));
@@ -89,7 +89,7 @@ fn pass(held: &mut BytesMut, key: &[u8]) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::routing::credential::Form;
+    use crate::routing::credential::KeyHeaderFormat;
     use futures_util::stream;
     use gateway_config::Dialect;
     use http::Response;
@@ -100,8 +100,8 @@ mod tests {
         let frames = pieces.iter().map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::from_static(piece.as_bytes()))));
         let body = reqwest::Body::wrap(StreamBody::new(stream::iter(frames)));
         let answer = Response::builder().status(status).header("x-said", "for sk-hunter2").body(body).unwrap();
-        let sent = Form::of(Dialect::Openai, false).with(key).unwrap();
-        let masked = masked(answer, sent.as_ref(), &Url::parse("http://a/v1").unwrap());
+        let sent = KeyHeaderFormat::for_dialect(Dialect::Openai, false).credential(key).unwrap();
+        let masked = mask_credential(answer, sent.as_ref(), &Url::parse("http://a/v1").unwrap());
         let header = masked.headers()["x-said"].to_str().unwrap().to_owned();
         let body = masked.into_body().collect().await.unwrap().to_bytes();
         (header, String::from_utf8(body.to_vec()).unwrap())

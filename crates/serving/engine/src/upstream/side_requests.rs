@@ -2,7 +2,7 @@
 //! They share the connection pool with model requests.
 
 use super::pool::Trust;
-use super::{Answer, Client, address};
+use super::{Client, UpstreamResponse, address};
 use crate::routing::{CallFailure, FailureKind};
 
 /// The maximum number of times that a request is resent if the server provably did not process it.
@@ -11,18 +11,21 @@ const RESENDS_MAX: usize = 5;
 impl Client {
     /// Sends a request and waits for the response head. The caller sets the timeout.
     /// If that timeout passes while a connection is being opened, the connection still serves the next request.
-    pub(crate) async fn ask(&self, mut request: reqwest::Request) -> Result<Answer, CallFailure> {
+    pub(crate) async fn send_side_request(
+        &self,
+        mut request: reqwest::Request,
+    ) -> Result<UpstreamResponse, CallFailure> {
         for _ in 0..RESENDS_MAX {
             let Some(copy) = request.try_clone() else { break };
-            match self.ask_once(request).await {
+            match self.try_side_request(request).await {
                 Err(failure) if may_resend(&failure, &copy) => request = copy,
                 outcome => return outcome,
             }
         }
-        self.ask_once(request).await
+        self.try_side_request(request).await
     }
 
-    async fn ask_once(&self, mut request: reqwest::Request) -> Result<Answer, CallFailure> {
+    async fn try_side_request(&self, mut request: reqwest::Request) -> Result<UpstreamResponse, CallFailure> {
         let mut outgoing = http::Request::new(request.body_mut().take().unwrap_or_default());
         *outgoing.method_mut() = request.method().clone();
         *outgoing.uri_mut() = address::path_and_query(request.url()).map_err(CallFailure::connect)?;

@@ -2,10 +2,10 @@
 //! 6455, 4.1.
 
 use super::cloud_request::CloudRequest;
-use super::{Answer, Client, address, error_normalization, note_pace, secret_masking};
+use super::{Client, UpstreamResponse, error_normalization, join_url, record_rate_limits, secret_masking};
 use crate::error::Error;
-use crate::routing::{CallFailure, Cause, Place, Target};
-use crate::send_gate::Gate;
+use crate::routing::{CallFailure, Cause, Target, TargetLocation};
+use crate::send_gate::SendGate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;
@@ -22,11 +22,11 @@ pub type ProviderSocket = WebSocketStream<reqwest::Upgraded>;
 
 /// A response extension that carries the WebSocket that the response opened.
 #[derive(Clone)]
-struct Opened(Arc<Mutex<Option<ProviderSocket>>>);
+struct OpenedSocket(Arc<Mutex<Option<ProviderSocket>>>);
 
 /// Takes the WebSocket out of a response that opened one.
-pub fn take_socket(answer: &Answer) -> Option<ProviderSocket> {
-    answer.extensions().get::<Opened>()?.0.lock().take()
+pub fn take_socket(answer: &UpstreamResponse) -> Option<ProviderSocket> {
+    answer.extensions().get::<OpenedSocket>()?.0.lock().take()
 }
 
 impl Client {
@@ -43,10 +43,10 @@ impl Client {
         &self,
         (target, path): (&Target, &str),
         headers: HeaderMap,
-        gate: Gate,
+        gate: SendGate,
         deadline: Instant,
-    ) -> Result<Answer, Error> {
-        let (url, mut headers, secret) = self.addressed(target, path, headers).await?;
+    ) -> Result<UpstreamResponse, Error> {
+        let (url, mut headers, secret) = self.prepare_handshake(target, path, headers).await?;
         if gate.has_closed() {
             return Err(Error::UpstreamUnreachable);
         }
@@ -61,51 +61,51 @@ impl Client {
         let said =
             tokio::time::timeout_at(until, asked).await.map_err(|_| Error::UpstreamTimeout)?.map_err(|cause| {
                 let cause = CallFailure::from(cause);
-                target.faults.note(Cause::of(&cause), cause.root());
+                target.faults.record_failure(Cause::from_failure(&cause), cause.root_cause());
                 Error::UpstreamUnreachable
             })?;
         let accepted = said.headers().get(SEC_WEBSOCKET_ACCEPT);
         let is_accepted = accepted.is_some_and(|accepted| *accepted == derive_accept_key(key.as_bytes()));
         let answer = match said.status() {
-            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.upgraded(said).await?,
+            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.finish_upgrade(said).await?,
             status if status.is_client_error() || status.is_server_error() => {
-                let mut answer = error_normalization::read(said.into(), target.dialect.family()).await;
-                note_pace(target, &mut answer);
-                secret_masking::without(answer, &secret, target.base().unwrap_or(&url))
+                let mut answer = error_normalization::normalize(said.into(), target.dialect.family()).await;
+                record_rate_limits(target, &mut answer);
+                secret_masking::mask_key(answer, &secret, target.base().unwrap_or(&url))
             }
             _ => return Err(Error::UpstreamBroken("is not a WebSocket handshake")),
         };
-        gate.pass_answered();
+        gate.pass_responded();
         Ok(answer)
     }
 
     /// Returns the request URL, the headers including the credential, and the credential's secret.
-    async fn addressed(
+    async fn prepare_handshake(
         &self,
         target: &Target,
         path: &str,
         mut headers: HeaderMap,
     ) -> Result<(Url, HeaderMap, Vec<u8>), Error> {
-        let Place::Http { base, credentials } = &target.place else { return Err(Error::UpstreamUnreachable) };
+        let TargetLocation::Http { base, credentials } = &target.place else { return Err(Error::UpstreamUnreachable) };
         if let Some(cloud) = &target.cloud {
-            let shown = self.shown(target).await?;
+            let shown = self.cloud_credential(target).await?;
             let request = CloudRequest { target, cloud, base, path, headers, body: super::Payload::default() };
             let (base, path, headers) = request.head(&shown).await?;
-            return Ok((address(base, &path), headers, shown.secret().to_vec()));
+            return Ok((join_url(base, &path), headers, shown.secret().to_vec()));
         }
-        let credential = credentials.in_force().credential;
-        credential.iter().for_each(|credential| credential.put(&mut headers));
-        Ok((address(base, path), headers, credential.map(|credential| credential.key().to_vec()).unwrap_or_default()))
+        let credential = credentials.active().credential;
+        credential.iter().for_each(|credential| credential.add_header(&mut headers));
+        Ok((join_url(base, path), headers, credential.map(|credential| credential.key().to_vec()).unwrap_or_default()))
     }
 
-    async fn upgraded(&self, said: reqwest::Response) -> Result<Answer, Error> {
+    async fn finish_upgrade(&self, said: reqwest::Response) -> Result<UpstreamResponse, Error> {
         let mut answer = Response::new(reqwest::Body::default());
         *answer.headers_mut() = said.headers().clone();
         let stream = said.upgrade().await.map_err(|_| Error::UpstreamUnreachable)?;
         let most = Some(self.event_bytes_max);
         let config = WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
         let socket = WebSocketStream::from_raw_socket(stream, Role::Client, Some(config)).await;
-        answer.extensions_mut().insert(Opened(Arc::new(Mutex::new(Some(socket)))));
+        answer.extensions_mut().insert(OpenedSocket(Arc::new(Mutex::new(Some(socket)))));
         Ok(answer)
     }
 }

@@ -4,12 +4,12 @@
 
 use sha2::{Digest, Sha256};
 
-const BLOCK: usize = 64;
+const BLOCK_BYTES: usize = 64;
 
 /// Returns the hex-encoded HMAC of `message` under `key`.
 pub(super) fn hmac(key: &[u8], message: &[u8]) -> String {
-    let mut block = [0u8; BLOCK];
-    if key.len() > BLOCK {
+    let mut block = [0u8; BLOCK_BYTES];
+    if key.len() > BLOCK_BYTES {
         block[..32].copy_from_slice(&Sha256::digest(key));
     } else {
         block[..key.len()].copy_from_slice(key);

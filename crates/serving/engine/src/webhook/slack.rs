@@ -3,24 +3,24 @@
 //! Source: <https://docs.slack.dev/messaging/sending-messages-using-incoming-webhooks/> and
 //! <https://docs.slack.dev/messaging/formatting-message-text/>, which requires escaping `&`, `<` and `>`.
 
-use crate::error::{allowance, amount, capitalized};
+use crate::error::{capitalize, describe_quota, format_amount};
 use base::format::plural;
 use ledger::model::QuotaKind;
 use serde_json::{Value, json};
 use store::identity::quota_name;
 
 /// Returns whether `url` is a Slack webhook URL.
-pub(super) fn is_address(url: &str) -> bool {
+pub(super) fn is_slack_url(url: &str) -> bool {
     reqwest::Url::parse(url).is_ok_and(|url| url.host_str() == Some("hooks.slack.com"))
 }
 
 /// Formats an alert as a chat message.
 pub(super) fn message(alert: &Value) -> Value {
-    json!({ "text": format!("Tokligence Gateway: {}", escaped(&sentence(alert))) })
+    json!({ "text": format!("Tokligence Gateway: {}", escape(&describe_alert(alert))) })
 }
 
 /// Describes an alert in plain text, with human-readable amounts.
-pub(super) fn sentence(alert: &Value) -> String {
+pub(super) fn describe_alert(alert: &Value) -> String {
     let text = |name: &str| match &alert[name] {
         Value::String(text) => text.clone(),
         Value::Null => String::new(),
@@ -41,10 +41,10 @@ pub(super) fn sentence(alert: &Value) -> String {
             };
             format!(
                 "{} has used {}, reaching {}% of its {}.",
-                capitalized(&who),
-                amount(kind, number("used")),
+                capitalize(&who),
+                format_amount(kind, number("used")),
                 number("percent"),
-                allowance(kind, Some(number("limit")))
+                describe_quota(kind, Some(number("limit")))
             )
         }
         Some("firewall_refused") => {
@@ -60,7 +60,7 @@ pub(super) fn sentence(alert: &Value) -> String {
         Some("finding") if alert["state"] == "over" => format!("Resolved: {}.", clause("what")),
         Some("finding") => format!(
             "{}: {}. Impact: {}. Next step: {}",
-            capitalized(&text("severity")),
+            capitalize(&text("severity")),
             clause("what"),
             clause("hits"),
             text("next")
@@ -70,7 +70,7 @@ pub(super) fn sentence(alert: &Value) -> String {
     }
 }
 
-fn escaped(text: &str) -> String {
+fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
@@ -93,7 +93,8 @@ mod tests {
             "{said}"
         );
         assert!(
-            is_address("https://hooks.slack.com/services/T/B/x") && !is_address("https://example.com/hooks.slack.com")
+            is_slack_url("https://hooks.slack.com/services/T/B/x")
+                && !is_slack_url("https://example.com/hooks.slack.com")
         );
     }
 }

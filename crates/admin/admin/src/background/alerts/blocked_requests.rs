@@ -4,7 +4,7 @@
 //! up the counts in the database. A node that finds counts to report marks them as reported and then sends the alerts.
 //! Unsent alerts are lost when that node exits.
 
-use super::{Alert, Sender, TRIED_US, WAITING_MAX, send};
+use super::{Alert, QUEUED_MAX, RETRY_PERIOD_US, Sender, send};
 use futures_util::future::BoxFuture;
 use jobs::Reporter;
 use ledger::model::{Scope, ScopeKind};
@@ -16,13 +16,13 @@ use store::db::Database;
 use store::db::sql::{Row, sql};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between alerts for the same rule and team.
-const QUIET_US: u64 = 3_600_000_000;
+const COOLDOWN_US: u64 = 3_600_000_000;
 
 /// The number of requests that a rule blocked for one team, or for keys without a team.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Refusals {
+struct BlockedCount {
     rule: String,
     team: Option<[u8; 16]>,
     refused: u64,
@@ -33,15 +33,15 @@ pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'
     let Sender { leader, identity, webhook } = sender;
     Box::pin(async move {
         let (mut waiting, mut pause): (VecDeque<Alert>, _) = (VecDeque::new(), Duration::ZERO);
-        let mut look = interval(LOOK_EVERY);
+        let mut look = interval(POLL_INTERVAL);
         let mut next = Instant::now();
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < TRIED_US);
+            waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < RETRY_PERIOD_US);
             tokio::select! {
-                _ = look.tick(), if waiting.len() < WAITING_MAX => {
+                _ = look.tick(), if waiting.len() < QUEUED_MAX => {
                     let now_us = base::clock::wall_us();
-                    let found = untold(identity.database(), now_us).await;
+                    let found = claim_unreported(identity.database(), now_us).await;
                     // A successful query must not hide a failing webhook.
                     if waiting.is_empty() {
                         reporter.report(&found);
@@ -62,19 +62,19 @@ pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'
 }
 
 /// Returns the counts that are due for an alert, and marks them as reported in the database.
-async fn untold(database: &Database, now_us: u64) -> Result<Vec<Refusals>, sqlx::Error> {
+async fn claim_unreported(database: &Database, now_us: u64) -> Result<Vec<BlockedCount>, sqlx::Error> {
     let query = sql("UPDATE firewall_refusals SET told_before = told, told = refused, told_at = $1 \
                      WHERE refused > told AND told_at <= $2 RETURNING rule, team, refused - told_before AS untold");
     let read = |row: &Row| {
         let mut id = [0; 16];
         let team = hex::decode_to_slice(row.text("team")?, &mut id).is_ok().then_some(id);
-        Ok(Refusals { rule: row.text("rule")?, team, refused: row.whole("untold")? })
+        Ok(BlockedCount { rule: row.text("rule")?, team, refused: row.unsigned("untold")? })
     };
-    database.all(query.bind(now_us).bind(now_us.saturating_sub(QUIET_US))).await?.iter().map(read).collect()
+    database.fetch_all(query.bind(now_us).bind(now_us.saturating_sub(COOLDOWN_US))).await?.iter().map(read).collect()
 }
 
-fn alert(refusals: &Refusals, now_us: u64) -> Alert {
-    let Refusals { rule, team, refused } = refusals;
+fn alert(refusals: &BlockedCount, now_us: u64) -> Alert {
+    let BlockedCount { rule, team, refused } = refusals;
     let scope = team.map(|team| format!("team:{}", hex::encode(team)));
     let digest = Sha256::digest(format!("firewall_refused {rule} {} {now_us}", scope.as_deref().unwrap_or_default()));
     let id = hex::encode(&digest[..16]);
@@ -105,7 +105,7 @@ mod tests {
         for url in [sqlite, server.create("refusals").unwrap()] {
             let database = Database::open(&url).await.unwrap();
             let untold = async |at_us| {
-                let mut untold = untold(&database, at_us).await.unwrap();
+                let mut untold = claim_unreported(&database, at_us).await.unwrap();
                 untold.sort_by_key(|refusals| refusals.team);
                 untold.into_iter().map(|refusals| (refusals.team, refusals.refused)).collect::<Vec<_>>()
             };
@@ -117,9 +117,9 @@ mod tests {
             refuse(&database, &team, 3).await;
             refuse(&database, "", 1).await;
             refuse(&database, &team, 4).await;
-            assert_eq!(untold(begin + QUIET_US - 1).await, [(None, 1)]);
-            assert_eq!(untold(begin + QUIET_US).await, [(Some([2; 16]), 7)]);
-            assert_eq!(untold(begin + 3 * QUIET_US).await, []);
+            assert_eq!(untold(begin + COOLDOWN_US - 1).await, [(None, 1)]);
+            assert_eq!(untold(begin + COOLDOWN_US).await, [(Some([2; 16]), 7)]);
+            assert_eq!(untold(begin + 3 * COOLDOWN_US).await, []);
         }
     }
 
@@ -129,17 +129,17 @@ mod tests {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let hook = support::Hook::start(&[500]).await.unwrap();
         let webhook =
-            Webhook::of(&Quotas { alert_url: Secret::new(hook.url()), ..Quotas::default() }).unwrap().unwrap();
+            Webhook::from_config(&Quotas { alert_url: Secret::new(hook.url()), ..Quotas::default() }).unwrap().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
-        let refusals = Refusals { rule: "card".to_owned(), team: None, refused: 7 };
+        let refusals = BlockedCount { rule: "card".to_owned(), team: None, refused: 7 };
         let mut waiting = VecDeque::from([alert(&refusals, 1)]);
         let reporter = identity.jobs().reporter(jobs::Job::new("alerts"));
         let pause = send(&mut waiting, &identity, Some(&webhook), Duration::ZERO, &reporter).await;
         assert_eq!((pause, waiting.len()), (Duration::from_secs(1), 1));
         assert_eq!(send(&mut waiting, &identity, Some(&webhook), pause, &reporter).await, Duration::ZERO);
         assert!(waiting.is_empty());
-        let mut told: serde_json::Value = serde_json::from_slice(&hook.called(2).await[1].body).unwrap();
+        let mut told: serde_json::Value = serde_json::from_slice(&hook.wait_calls(2).await[1].body).unwrap();
         assert_eq!(told["id"].take().as_str().map(str::len), Some(32));
         let what = "Guardrail \"card\" blocked 7 requests from API keys without a team.";
         let expected = json!({ "id": null, "type": "firewall_refused", "what": what, "scope": null, "name": null, "rule": "card", "refused": 7 });

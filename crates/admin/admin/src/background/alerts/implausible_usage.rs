@@ -3,7 +3,7 @@
 //! The node that made the call sends the alert, once per day for each target of a pool. Nodes that detect the same
 //! problem use the same `id`.
 
-use super::{Alert, Sender, TRIED_US, WAITING_MAX, send};
+use super::{Alert, QUEUED_MAX, RETRY_PERIOD_US, Sender, send};
 use futures_util::future::BoxFuture;
 use jobs::Reporter;
 use ledger::model::{Scope, ScopeKind};
@@ -11,7 +11,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
-use store::usage::{Intent, Settled};
+use store::usage::{Intent, SettledAttempt};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -19,7 +19,7 @@ const DAY_US: u64 = 86_400_000_000;
 
 /// Receives calls with implausible usage and sends their alerts. Runs until the process exits.
 pub(super) fn run<'a>(
-    calls: &'a mut Receiver<(Intent, Settled)>,
+    calls: &'a mut Receiver<(Intent, SettledAttempt)>,
     sender: &'a Sender,
     reporter: &'a Reporter,
 ) -> BoxFuture<'a, ()> {
@@ -29,7 +29,7 @@ pub(super) fn run<'a>(
         let mut today = 0;
         let mut sent = HashSet::new();
         loop {
-            waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < TRIED_US);
+            waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < RETRY_PERIOD_US);
             if waiting.is_empty() {
                 reporter.skip();
             }
@@ -40,7 +40,7 @@ pub(super) fn run<'a>(
                         if std::mem::replace(&mut today, day) != day {
                             sent.clear();
                         }
-                        if waiting.len() < WAITING_MAX && sent.insert((intent.pool.clone(), intent.target.clone())) {
+                        if waiting.len() < QUEUED_MAX && sent.insert((intent.pool.clone(), intent.target.clone())) {
                             let alert = Alert { at: leader.stamp(), ..alert(&intent, &settled) };
                             tracing::warn!(id = alert.id, alert = %alert.body, "a provider reported implausibly high token usage");
                             waiting.push_back(alert);
@@ -58,7 +58,7 @@ pub(super) fn run<'a>(
     })
 }
 
-fn alert(intent: &Intent, settled: &Settled) -> Alert {
+fn alert(intent: &Intent, settled: &SettledAttempt) -> Alert {
     let day = intent.started_wall_us / DAY_US;
     let digest = Sha256::digest(format!("usage_implausible {} {} {day}", intent.pool, intent.target));
     let id = hex::encode(&digest[..16]);

@@ -1,12 +1,12 @@
 //! The finding that a node sheds load.
 
-use super::{Found, found, name};
+use super::{KeyedFinding, new_finding, node_subject};
 use engine::App;
 
 /// Reports the requests that this node has shed, if it shed any in the last minute.
-pub(super) fn of_overload(app: &App) -> Option<Found> {
+pub(super) fn check_overload(app: &App) -> Option<KeyedFinding> {
     let shed = app.overload.recently_shed()?;
-    let node = name(app);
+    let node = node_subject(app);
     let seconds = shed.since.as_secs().max(1);
     let what = format!(
         "{node} is short of CPU and rejected {} with status 503 in the last {seconds} s",
@@ -25,5 +25,5 @@ pub(super) fn of_overload(app: &App) -> Option<Found> {
         ),
     };
     let next = "If a client is in a retry loop, stop it. Otherwise, give the node more CPU or add nodes";
-    Some(found("overloaded", &node, false, [what, affected, next.to_owned()]))
+    Some(new_finding("overloaded", &node, false, [what, affected, next.to_owned()]))
 }

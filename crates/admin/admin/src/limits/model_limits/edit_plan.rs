@@ -1,17 +1,17 @@
 //! The effect that a change of the added models has on the limits in the ledger.
 
 use super::tables::with_limits;
-use super::{LIMITS, LimitWriter, Settings, applies, declared, patch, patched};
+use super::{LIMITS, LimitWriter, Settings, applies, apply_patch, declared_settings, patch};
 use crate::error::AdminError;
 use gateway_config::{AddedModels, Config};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The limit keys that a change specifies, by pool. They take effect even if the model's settings already have these values.
-pub(crate) type NamedKeys = BTreeMap<String, BTreeSet<String>>;
+pub(crate) type SpecifiedKeys = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the limit keys in a model's table and in the tables of its targets.
-pub(crate) fn named_keys(model: &str, table: &Map<String, Value>) -> NamedKeys {
+pub(crate) fn specified_keys(model: &str, table: &Map<String, Value>) -> SpecifiedKeys {
     let keys = |table: &Map<String, Value>| -> BTreeSet<String> {
         let all = LIMITS.into_iter().flat_map(super::Limit::keys);
         all.filter(|key| table.contains_key(*key)).map(str::to_owned).collect()
@@ -32,10 +32,10 @@ impl EditPlan {
         file: &Config,
         before: &AddedModels,
         after: &AddedModels,
-        named: &NamedKeys,
+        named: &SpecifiedKeys,
     ) -> Self {
-        let before = declared(&file.with(before).0);
-        let after = declared(&file.with(after).0);
+        let before = declared_settings(&file.with_added(before).0);
+        let after = declared_settings(&file.with_added(after).0);
         let none = Settings::new();
         let pools: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
         let of_pool = |pool: &String| {
@@ -54,7 +54,7 @@ impl EditPlan {
     }
 
     /// Returns the models before the change, with the current value of each limit that the change replaces. A rollback restores these.
-    pub(crate) fn replaced(&self, writer: &LimitWriter, file: &Config, before: &AddedModels) -> AddedModels {
+    pub(crate) fn models_before(&self, writer: &LimitWriter, file: &Config, before: &AddedModels) -> AddedModels {
         with_limits(file, before, |pool, declared| {
             let patch = self.0.get(pool)?;
             let current = writer.current(pool)?;
@@ -65,9 +65,9 @@ impl EditPlan {
     }
 
     /// Returns the models after the change, with the limits that will then be in effect.
-    pub(crate) fn result(&self, writer: &LimitWriter, file: &Config, after: &AddedModels) -> AddedModels {
+    pub(crate) fn models_after(&self, writer: &LimitWriter, file: &Config, after: &AddedModels) -> AddedModels {
         let none = Settings::new();
-        with_limits(file, after, |pool, _| Some(patched(&writer.current(pool)?, self.0.get(pool).unwrap_or(&none))))
+        with_limits(file, after, |pool, _| Some(apply_patch(&writer.current(pool)?, self.0.get(pool).unwrap_or(&none))))
     }
 
     pub(crate) async fn apply(&self, writer: &LimitWriter) -> Result<(), AdminError> {

@@ -3,7 +3,7 @@
 //! The node records the limits that it last read. A limit counts as edited only if it differs from that record, so restarting with an unchanged
 //! file changes nothing, even if the file differs from the ledger or from other nodes' files.
 
-use super::{LimitWriter, Settings, declared, patch};
+use super::{LimitWriter, Settings, declared_settings, patch};
 use crate::error::AdminError;
 use base::atomic_file::{AtomicFile, Durability};
 use engine::App;
@@ -60,7 +60,7 @@ impl FileLimits {
     }
 
     /// Applies the edited limits, and keeps retrying in the background while the cluster is unavailable.
-    pub(crate) async fn follow(self: &Arc<Self>) {
+    pub(crate) async fn apply_with_retry(self: &Arc<Self>) {
         let schedule = Schedule::until_success(RETRY_AFTER);
         let task = self.app.jobs().schedule(Job::new("config-limits"), schedule, self.clone(), |limits| {
             Box::pin(async move {
@@ -75,7 +75,7 @@ impl FileLimits {
 
     async fn apply(&self) -> Result<(), AdminError> {
         let mut record = self.record.lock().await;
-        let pools = declared(&self.app.pools.configured().file);
+        let pools = declared_settings(&self.app.pools.served_config().file);
         let mut removed = BTreeMap::new();
         if let Some(before) = &*record {
             if before.pools == pools {

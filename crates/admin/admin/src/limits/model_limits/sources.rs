@@ -1,20 +1,20 @@
 //! Finds the source of each limit in effect by comparing the limit with its declarations.
 
-use super::{DEGRADED_MODE, LIMITS, Limit, named_keys, to_settings};
+use super::{DEGRADED_MODE, LIMITS, Limit, specified_keys, to_settings};
 use crate::limits::declared_limits::{ClusterEntry, SeedTable};
 use crate::limits::pool_view::LimitSource;
-use engine::admission::Seed;
+use engine::admission::PoolSeed;
 use engine::admission::start::seeds;
-use engine::routing::Configured;
+use engine::routing::ServedConfig;
 use ledger::model::{DegradedMode, PoolLimits};
 use std::collections::BTreeMap;
 
 /// Returns the pools that added models declare.
-pub(crate) fn cluster_entries(configured: &Configured) -> BTreeMap<String, ClusterEntry> {
+pub(crate) fn cluster_entries(configured: &ServedConfig) -> BTreeMap<String, ClusterEntry> {
     let in_file: BTreeMap<_, _> = seeds(&configured.file).map(|seed| (seed.name.clone(), seed)).collect();
     let served =
         configured.added.models.iter().filter(|(name, model)| model.over_file || !in_file.contains_key(name.as_str()));
-    let pools = served.flat_map(|(name, model)| named_keys(name, &model.fields));
+    let pools = served.flat_map(|(name, model)| specified_keys(name, &model.fields));
     let entries = pools.map(|(pool, keys)| {
         let in_file = in_file.get(pool.as_str()).cloned();
         (pool, ClusterEntry { keys, in_file })
@@ -30,11 +30,11 @@ pub(crate) fn sources(
     mode: DegradedMode,
     set_by: &BTreeMap<String, String>,
 ) -> BTreeMap<String, LimitSource> {
-    let settings = |seed: Seed| to_settings(&seed.limits, seed.mode);
+    let settings = |seed: PoolSeed| to_settings(&seed.limits, seed.mode);
     let defaults = to_settings(&PoolLimits::default(), DegradedMode::default());
     let in_effect = to_settings(limits, mode);
     let declared = seeds.get(pool).map_or_else(|| defaults.clone(), settings);
-    let in_file = seeds.in_file(pool).map(settings);
+    let in_file = seeds.file_entry(pool).map(settings);
     let entry = seeds.cluster_entry(pool);
     let source = |limit: Limit| {
         if set_by.get(limit.name).is_some_and(|by| by.starts_with("time rule")) {

@@ -1,8 +1,8 @@
 //! Puts the limits in effect into the tables of models, so that exports, diffs and `model show` never present an outdated value.
 
-use super::{DEGRADED_MODE, LIMITS, LimitWriter, Settings, declared, patched, to_settings};
+use super::{DEGRADED_MODE, LIMITS, LimitWriter, Settings, apply_patch, declared_settings, to_settings};
 use crate::limits::pool_view::PoolChange;
-use engine::admission::Seed;
+use engine::admission::PoolSeed;
 use gateway_config::{AddedModels, Config};
 use ledger::model::PoolLimits;
 use serde_json::{Map, Value};
@@ -18,13 +18,15 @@ pub(super) fn with_limits(
     added: &AddedModels,
     wanted: impl Fn(&str, &Settings) -> Option<Settings>,
 ) -> AddedModels {
-    let in_file = declared(file);
-    let served = declared(&file.with(added).0);
+    let in_file = declared_settings(file);
+    let served = declared_settings(&file.with_added(added).0);
     let mut added = added.clone();
     for (name, model) in added.models.iter_mut().filter(|(name, model)| model.over_file || !in_file.contains_key(*name))
     {
         visit_tables(name, &mut model.fields, |pool, table| {
-            let Some(declared) = served.get(pool).map(|declared| patched(declared, &Settings::new())) else { return };
+            let Some(declared) = served.get(pool).map(|declared| apply_patch(declared, &Settings::new())) else {
+                return;
+            };
             let Some(wanted) = wanted(pool, &declared) else { return };
             // A model's table is merged with the file's, but its list of targets replaces the file's.
             let is_model = pool == name;
@@ -35,14 +37,14 @@ pub(super) fn with_limits(
 }
 
 /// Updates the displayed table of a model. `find` returns the declaration of a pool and its limits in effect.
-pub(crate) fn show_in_effect(
+pub(crate) fn show_active_limits(
     model: &str,
     table: &mut Map<String, Value>,
-    find: impl Fn(&str) -> Option<(Seed, PoolChange)>,
+    find: impl Fn(&str) -> Option<(PoolSeed, PoolChange)>,
 ) {
     visit_tables(model, table, |pool, table| {
         let Some((seed, shown)) = find(pool) else { return };
-        let Ok(limits) = shown.over(PoolLimits::default()) else { return };
+        let Ok(limits) = shown.apply_to(PoolLimits::default()) else { return };
         let in_effect = to_settings(&limits, shown.degraded_mode.unwrap_or_default());
         replace(table, &to_settings(&seed.limits, seed.mode), &in_effect, pool == model, None);
     });

@@ -1,9 +1,9 @@
 //! Reads a pool's limits from the ledger as settings, and writes patches to them.
 
-use super::{LIMITS, Settings, patched, to_change, to_settings};
+use super::{LIMITS, Settings, apply_patch, to_change, to_settings};
 use crate::error::AdminError;
 use crate::limits::declared_limits::SeedTable;
-use crate::limits::time_rule_views::{held, own_limits, unscheduled_limits};
+use crate::limits::time_rule_views::{base_limits, override_op, unscheduled_limits};
 use engine::admission::start::mode_op;
 use ledger::entry::{Op, Outcome};
 use ledger::model::TimeRuleChange;
@@ -52,7 +52,7 @@ impl LimitWriter {
             AdminError::Indeterminate(next.to_owned())
         };
         for _ in 0..ATTEMPTS_MAX {
-            if !self.leader.catches_up().await {
+            if !self.leader.catch_up().await {
                 return Err(unconfirmed());
             }
             let mut ops = Vec::new();
@@ -83,7 +83,7 @@ impl LimitWriter {
                 return Ok((Vec::new(), None));
             };
             // Repeating a value must not interrupt an active time rule.
-            let after = patched(&before, patch);
+            let after = apply_patch(&before, patch);
             let mut needed = Settings::new();
             for limit in LIMITS.into_iter().filter(|limit| limit.differs(&before, &after)) {
                 limit.copy(patch, &mut needed);
@@ -95,15 +95,15 @@ impl LimitWriter {
             let mut ops = vec![Op::ChangePool {
                 name: pool.name.clone(),
                 version: pool.version,
-                limits: change.over(pool.limits)?,
+                limits: change.apply_to(pool.limits)?,
                 request_us_max: request_us_max.unwrap_or(pool.request_us_max),
             }];
             let rules = state.time_rules();
-            if let Some(hold) = held(rules, name, &change) {
+            if let Some(hold) = override_op(rules, name, &change) {
                 ops.push(hold);
                 // Unlike a value from `pool set`, a declared value outlasts the rule.
                 if state.has_release(4) {
-                    let limits = change.over(own_limits(rules, name, pool.limits))?;
+                    let limits = change.apply_to(base_limits(rules, name, pool.limits))?;
                     let change = TimeRuleChange::SetBase { pool: pool.name.clone(), limits };
                     ops.push(Op::TimeRules { change, by: "".into() });
                 }

@@ -3,25 +3,25 @@
 
 use super::READ_MAX;
 use crate::error::AdminError;
-use crate::limits::quota_history::{counted_of, sums_between, window_begins_us};
+use crate::limits::quota_history::{quota_amount, totals_between, window_start_us};
 use crate::limits::tenant_cache::Tenants;
-use crate::reports::decision_reader::RecordedTime;
+use crate::reports::decision_reader::DecisionReader;
 use gateway_config::calendar::Calendar;
 use ledger::model::{Dimension, QuotaKind, Scope, ScopeKind, Spend};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use store::identity::{Identity, Size, parse_id};
-use store::usage::decisions::{End, Entry, Head, LimitMet, LimitOf, Who, dimension_number};
-use store::usage::{By, Only};
+use store::identity::{Identity, ReportSize, parse_id};
+use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, ReachedLimit, ReachedLimitOwner, dimension_number};
+use store::usage::{GroupBy, ReportFilter};
 
 /// The period before the request over which the usage of a rate limit is counted.
-const RATE_US: u64 = 60_000_000;
+const RATE_WINDOW_US: u64 = 60_000_000;
 /// The period before a request that is searched for other requests that were running or queued at the same time.
-const BEFORE_US: u64 = 600_000_000;
+const LOOKBACK_US: u64 = 600_000_000;
 
 /// The other callers that affected a request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Others {
+pub(crate) struct Competitors {
     /// The callers that were using the limit when the request arrived, largest share first.
     pub(crate) held_by: Vec<Share>,
     /// The start of the period that `held_by` covers, or `None` if it covers the requests running at that moment.
@@ -35,49 +35,55 @@ pub(crate) struct Others {
 /// One caller's share of a limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
-    pub(crate) who: Who,
+    pub(crate) who: CallerIds,
     pub(crate) requests: u64,
     /// The amount used, in the unit of the limit.
     pub(crate) amount: u64,
 }
 
-type Shares = BTreeMap<Who, (u64, u64)>;
+type Shares = BTreeMap<CallerIds, (u64, u64)>;
 
-impl Others {
+impl Competitors {
     /// Finds the other callers for the attempt that hit a limit.
-    pub(crate) async fn of(
+    pub(crate) async fn find(
         identity: &Identity,
         calendar: &Calendar,
         (head, entry): &(Head, Entry),
     ) -> Result<Self, AdminError> {
         let Some(limit) = &head.limit else { return Ok(Self::default()) };
-        match (limit.dimension(), limit.scope().map(|scope| (scope, head.who.owner_of(scope)))) {
+        match (limit.dimension(), limit.scope().map(|scope| (scope, head.who.limit_owner(scope)))) {
             // The limit belongs to a session, or is one of the gateway's own allowances.
             (_, Some((_, None))) => Ok(Self::default()),
             (Dimension::Quota(kind), Some((scope, Some(owner)))) => {
-                of_quota(identity, calendar, (scope, owner, kind), entry.decided_us()).await
+                find_for_quota(identity, calendar, (scope, owner, kind), entry.decided_us()).await
             }
-            _ => of_records(identity, head, limit, entry).await,
+            _ => find_in_records(identity, head, limit, entry).await,
         }
     }
 }
 
-async fn of_records(identity: &Identity, own: &Head, limit: &LimitMet, entry: &Entry) -> Result<Others, AdminError> {
+async fn find_in_records(
+    identity: &Identity,
+    own: &Head,
+    limit: &ReachedLimit,
+    entry: &Entry,
+) -> Result<Competitors, AdminError> {
     let at_us = entry.at_us;
     let decided_us = entry.decided_us();
     let dimension = limit.dimension();
-    let since_us = (dimension != Dimension::Concurrent).then(|| at_us.saturating_sub(RATE_US));
-    let mut records = RecordedTime::of(identity, at_us.saturating_sub(BEFORE_US)..decided_us.saturating_add(1)).await?;
-    let is_partial = records.keep_near(at_us, READ_MAX);
+    let since_us = (dimension != Dimension::Concurrent).then(|| at_us.saturating_sub(RATE_WINDOW_US));
+    let mut records =
+        DecisionReader::open(identity, at_us.saturating_sub(LOOKBACK_US)..decided_us.saturating_add(1)).await?;
+    let is_partial = records.retain_nearest(at_us, READ_MAX);
     let is_under = |head: &Head| match (&limit.of, limit.scope()) {
-        (LimitOf::Pool(_), _) => head.terms.pool == own.terms.pool,
-        (_, scope) => scope.is_some_and(|scope| head.who.owner_of(scope).is_some()),
+        (ReachedLimitOwner::Pool(_), _) => head.terms.pool == own.terms.pool,
+        (_, scope) => scope.is_some_and(|scope| head.who.limit_owner(scope).is_some()),
     };
     let mut held_by = Shares::new();
     let mut went_first = Shares::new();
     while let Some(slots) = records.next().await? {
         for (head, other) in slots.iter().flat_map(|slot| slot.decisions()) {
-            let (End::Called(call), began_us) = (other.facts.end, other.decided_us()) else { continue };
+            let (AttemptEnd::Called(call), began_us) = (other.facts.end, other.decided_us()) else { continue };
             if began_us > decided_us || other.request == entry.request || !is_under(head) {
                 continue;
             }
@@ -93,34 +99,45 @@ async fn of_records(identity: &Identity, own: &Head, limit: &LimitMet, entry: &E
             *amount = amount.saturating_add(rates.get(usize::from(dimension_number(dimension))).copied().unwrap_or(1));
         }
     }
-    Ok(Others { held_by: largest_first(held_by), since_us, went_first: largest_first(went_first), is_partial })
+    Ok(Competitors { held_by: largest_first(held_by), since_us, went_first: largest_first(went_first), is_partial })
 }
 
-async fn of_quota(
+async fn find_for_quota(
     identity: &Identity,
     calendar: &Calendar,
     (scope, owner, kind): (Scope, Scope, QuotaKind),
     at_us: u64,
-) -> Result<Others, AdminError> {
+) -> Result<Competitors, AdminError> {
     let tenant = Tenants::new(identity).get(owner).await?;
     let clock = tenant.as_ref().and_then(|tenant| tenant.limits.tenant(owner, 0).clock);
     let groups = tenant.iter().flat_map(|tenant| &tenant.groups).map(|(group, _)| group);
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
-    let since_us = window_begins_us(calendar, clock, kind, at_us);
+    let since_us = window_start_us(calendar, clock, kind, at_us);
     let calendar = calendar.clone();
     let of = |kind: ScopeKind| (owner.kind == kind).then_some(owner.id);
-    let only =
-        Only { key: of(ScopeKind::Key), user: of(ScopeKind::User), team: of(ScopeKind::Team), ..Only::default() };
-    let rows = identity.report(Size::Page, async move |database| {
-        sums_between(&database, &[By::Key, By::User, By::Team, By::Model], &only, since_us..at_us, &calendar).await
+    let only = ReportFilter {
+        key: of(ScopeKind::Key),
+        user: of(ScopeKind::User),
+        team: of(ScopeKind::Team),
+        ..ReportFilter::default()
+    };
+    let rows = identity.report(ReportSize::Page, async move |database| {
+        totals_between(
+            &database,
+            &[GroupBy::Key, GroupBy::User, GroupBy::Team, GroupBy::Model],
+            &only,
+            since_us..at_us,
+            &calendar,
+        )
+        .await
     });
     let mut shares = Shares::new();
     for row in rows.await?.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.of[3]))) {
         let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.of[at]));
-        let (requests, amount) = shares.entry(Who { key, user, team }).or_default();
-        (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(counted_of(kind, &row.sum)));
+        let (requests, amount) = shares.entry(CallerIds { key, user, team }).or_default();
+        (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(quota_amount(kind, &row.sum)));
     }
-    Ok(Others { held_by: largest_first(shares), since_us: Some(since_us), ..Others::default() })
+    Ok(Competitors { held_by: largest_first(shares), since_us: Some(since_us), ..Competitors::default() })
 }
 
 fn largest_first(shares: Shares) -> Vec<Share> {

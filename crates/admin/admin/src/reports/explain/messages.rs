@@ -2,13 +2,13 @@
 //!
 //! The sentences never name other callers, and reveal nothing about a model except that it was at capacity.
 
-use super::{Others, Story};
-use crate::format::{self, amount, capitalized, money, several, span, terminated};
+use super::{Competitors, RequestHistory};
+use crate::format::{self, amount, capitalize, ensure_period, money, several, span};
 use engine::admission::Admission;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ledger::model::{Dimension, ScopeKind, Spend};
-use store::usage::decisions::{Amounts, End, Entry, Head, LimitMet, Refused};
+use store::usage::decisions::{Amounts, AttemptEnd, Entry, Head, ReachedLimit, RejectionDetails};
 
 /// The names that the sentences use.
 pub(crate) struct Names<'a> {
@@ -20,18 +20,18 @@ pub(crate) struct Names<'a> {
 }
 
 /// Returns the three sentences that explain a request.
-pub(crate) fn sentences(story: &Story, others: &Others, names: &Names<'_>) -> [String; 3] {
-    let [why, next] = match story.held_up() {
+pub(crate) fn summarize(story: &RequestHistory, others: &Competitors, names: &Names<'_>) -> [String; 3] {
+    let [why, next] = match story.limited_attempt() {
         Some((head, entry)) if head.refusal.is_some() || story.last().0.refusal.is_none() => {
             let limit = head.limit.as_deref().expect("only a try that met a limit is held up");
             match limit.scope() {
-                None => of_model(story, (head, entry), others),
-                Some(_) => of_caller((head, entry), limit, others, names),
+                None => explain_model_limit(story, (head, entry), others),
+                Some(_) => explain_caller_limit((head, entry), limit, others, names),
             }
         }
-        _ => without_limit(story),
+        _ => explain_without_limit(story),
     };
-    [happened(story, names), why, next]
+    [describe_outcome(story, names), why, next]
 }
 
 fn time(wall_us: u64, zone: &TimeZone, form: &str) -> String {
@@ -39,7 +39,7 @@ fn time(wall_us: u64, zone: &TimeZone, form: &str) -> String {
     at.unwrap_or_default().to_zoned(zone.clone()).strftime(form).to_string()
 }
 
-fn happened(story: &Story, names: &Names<'_>) -> String {
+fn describe_outcome(story: &RequestHistory, names: &Names<'_>) -> String {
     let (first, came) = &story.tries[0];
     let (head, last) = story.last();
     let of = names.key.map_or_else(|| "without a valid API key".to_owned(), |key| format!("from key \"{key}\""));
@@ -50,19 +50,19 @@ fn happened(story: &Story, names: &Names<'_>) -> String {
         (_, Some(refusal)) => {
             format!("was rejected with status {}{}", refusal.status, wait.unwrap_or_default())
         }
-        (End::Called(call), _) if call.is_cut => format!("was interrupted after {}", span(call.took_us)),
-        (End::Called(call), _) if call.http_status >= 400 => {
+        (AttemptEnd::Called(call), _) if call.is_cut => format!("was interrupted after {}", span(call.took_us)),
+        (AttemptEnd::Called(call), _) if call.http_status >= 400 => {
             format!("failed with an upstream error (status {})", call.http_status)
         }
-        (End::Called(_), _) => succeeded(story.tries.len(), wait),
-        (End::Unreached, _) => "could not reach any provider".to_owned(),
+        (AttemptEnd::Called(_), _) => describe_success(story.tries.len(), wait),
+        (AttemptEnd::Unreached, _) => "could not reach any provider".to_owned(),
         _ => format!("was canceled by the client{}", wait.unwrap_or_default()),
     };
-    format!("On {}, the request {of}{model} {end}.", time(came.came_us(), names.zone, "%Y-%m-%d at %H:%M:%S %Z"))
+    format!("On {}, the request {of}{model} {end}.", time(came.arrival_us(), names.zone, "%Y-%m-%d at %H:%M:%S %Z"))
 }
 
 /// Describes a successful request. Earlier attempts took time too, so only a first attempt counts as not delayed.
-fn succeeded(attempts: usize, queue_wait: Option<String>) -> String {
+fn describe_success(attempts: usize, queue_wait: Option<String>) -> String {
     match (attempts, queue_wait) {
         (1, None) => "succeeded without waiting in the queue".to_owned(),
         (1, Some(wait)) => format!("succeeded{wait}"),
@@ -71,7 +71,7 @@ fn succeeded(attempts: usize, queue_wait: Option<String>) -> String {
 }
 
 /// Describes why a rate limit was reached, given the amount that was used in the preceding minute.
-fn rate_exhausted(limit: &LimitMet, used: u64, own_share: &str) -> String {
+fn explain_rate_limit(limit: &ReachedLimit, used: u64, own_share: &str) -> String {
     if used == 0 {
         return "the limit was exhausted".to_owned();
     }
@@ -86,7 +86,7 @@ fn rate_exhausted(limit: &LimitMet, used: u64, own_share: &str) -> String {
     }
 }
 
-fn of_model(story: &Story, (head, entry): (&Head, &Entry), others: &Others) -> [String; 2] {
+fn explain_model_limit(story: &RequestHistory, (head, entry): (&Head, &Entry), others: &Competitors) -> [String; 2] {
     let first: u64 = others.went_first.iter().map(|share| share.requests).sum();
     let own: u64 = others.went_first.iter().filter(|share| share.who == head.who).map(|share| share.requests).sum();
     let own = if own > 0 { format!(" ({} from the same key)", format::number(own)) } else { String::new() };
@@ -109,7 +109,7 @@ fn of_model(story: &Story, (head, entry): (&Head, &Entry), others: &Others) -> [
             format!(
                 "The model was at capacity{}. The gateway returned: {}",
                 first.map(|first| format!(", with {first}")).unwrap_or_default(),
-                terminated(&refusal.sentence)
+                ensure_period(&refusal.sentence)
             ),
             format!(
                 "You did not reach any of your own limits, and the request was not charged. Try again later.{urgent}"
@@ -119,16 +119,21 @@ fn of_model(story: &Story, (head, entry): (&Head, &Entry), others: &Others) -> [
             format!("The model was at capacity{}.", first.map(|first| format!(", with {first}")).unwrap_or_default()),
             format!(
                 "You did not reach any of your own limits{}.{urgent}",
-                charged(story).map(|cost| format!(", and {cost}")).unwrap_or_default()
+                describe_charge(story).map(|cost| format!(", and {cost}")).unwrap_or_default()
             ),
         ],
     }
 }
 
-fn of_caller((head, entry): (&Head, &Entry), limit: &LimitMet, others: &Others, names: &Names<'_>) -> [String; 2] {
-    let stood = if let End::Refused(stood) = entry.facts.end { stood } else { Refused::default() };
+fn explain_caller_limit(
+    (head, entry): (&Head, &Entry),
+    limit: &ReachedLimit,
+    others: &Competitors,
+    names: &Names<'_>,
+) -> [String; 2] {
+    let stood = if let AttemptEnd::Refused(stood) = entry.facts.end { stood } else { RejectionDetails::default() };
     let dimension = limit.dimension();
-    let scope = limit.scope().filter(|scope| head.who.owner_of(*scope).is_some());
+    let scope = limit.scope().filter(|scope| head.who.limit_owner(*scope).is_some());
     let name = names.owner.map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (whose, ask) = match (scope.map(|scope| scope.kind), limit.scope().map(|scope| scope.kind)) {
         (Some(ScopeKind::Key), _) => (format!("API key{name}"), "your team lead or an admin"),
@@ -158,14 +163,14 @@ fn of_caller((head, entry): (&Head, &Entry), limit: &LimitMet, others: &Others, 
             let held = (stood.held > 0)
                 .then(|| format!(", {} was reserved for running requests", amount(dimension, stood.held)));
             let needed = entry.facts.size.map_or(0, |size| {
-                kind.of(Spend { cost_nano_usd: size.least_nano_usd, ..Spend::tokens(size.least_tokens) })
+                kind.units(Spend { cost_nano_usd: size.least_nano_usd, ..Spend::tokens(size.least_tokens) })
             });
             let used = amount(dimension, stood.used);
             let needed = amount(dimension, needed);
             format!("{used} had already been used{own}{}, and this request needed {needed}", held.unwrap_or_default())
         }
         Dimension::Concurrent => format!("that many were already running{own}"),
-        _ => rate_exhausted(limit, all, &own),
+        _ => explain_rate_limit(limit, all, &own),
     };
     let again = match dimension {
         _ if is_too_large => "Shorten the request".to_owned(),
@@ -187,13 +192,13 @@ fn of_caller((head, entry): (&Head, &Entry), limit: &LimitMet, others: &Others, 
     ]
 }
 
-fn without_limit(story: &Story) -> [String; 2] {
+fn explain_without_limit(story: &RequestHistory) -> [String; 2] {
     let (head, _) = story.last();
-    let tried: Vec<String> = story.tries.iter().filter_map(tried).collect();
-    let cost = charged(story).unwrap_or_else(|| "the request was not charged".to_owned());
+    let tried: Vec<String> = story.tries.iter().filter_map(describe_attempt).collect();
+    let cost = describe_charge(story).unwrap_or_else(|| "the request was not charged".to_owned());
     let limits =
         if story.wait_us() > 0 { "The request had to wait for capacity" } else { "No limit delayed the request" };
-    let calls = if tried.is_empty() { String::new() } else { format!(" {}.", capitalized(&tried.join("; then "))) };
+    let calls = if tried.is_empty() { String::new() } else { format!(" {}.", capitalize(&tried.join("; then "))) };
     match &head.refusal {
         Some(refusal) => {
             let next = if refusal.status < 500 && refusal.status != 429 {
@@ -205,39 +210,38 @@ fn without_limit(story: &Story) -> [String; 2] {
                 format!(
                     "The error was not caused by a limit. The gateway returned `{}`: {}{calls}",
                     refusal.reason,
-                    terminated(&refusal.sentence)
+                    ensure_period(&refusal.sentence)
                 ),
-                format!("{}. {next}.", capitalized(&cost)),
+                format!("{}. {next}.", capitalize(&cost)),
             ]
         }
-        None => [format!("{limits}.{calls}"), format!("{}.", capitalized(&cost))],
+        None => [format!("{limits}.{calls}"), format!("{}.", capitalize(&cost))],
     }
 }
 
 /// Describes the result of one attempt at a target.
-fn tried((head, entry): &(Head, Entry)) -> Option<String> {
+fn describe_attempt((head, entry): &(Head, Entry)) -> Option<String> {
     let target = head.terms.target.as_ref()?;
     Some(match entry.facts.end {
-        End::Called(call) if call.is_cut => format!("the response from target \"{target}\" was interrupted"),
-        End::Called(call) if call.http_status >= 400 => {
+        AttemptEnd::Called(call) if call.is_cut => format!("the response from target \"{target}\" was interrupted"),
+        AttemptEnd::Called(call) if call.http_status >= 400 => {
             format!("target \"{target}\" returned an upstream error (status {})", call.http_status)
         }
         // The processing time at the provider is unknown.
-        End::Called(_) if head.terms.pool.as_deref().is_some_and(Admission::is_service_pool) => {
+        AttemptEnd::Called(_) if head.terms.pool.as_deref().is_some_and(Admission::is_service_pool) => {
             format!("the batch API of target \"{target}\" responded")
         }
-        End::Called(call) => format!("target \"{target}\" responded in {}", span(call.took_us)),
-        End::Unreached => format!("target \"{target}\" could not be reached"),
-        End::Left | End::Refused(_) => return None,
+        AttemptEnd::Called(call) => format!("target \"{target}\" responded in {}", span(call.took_us)),
+        AttemptEnd::Unreached => format!("target \"{target}\" could not be reached"),
+        AttemptEnd::Left | AttemptEnd::Refused(_) => return None,
     })
 }
 
 /// Describes the total charge for all of a request's attempts, if there was any.
-fn charged(story: &Story) -> Option<String> {
-    let calls = story
-        .tries
-        .iter()
-        .filter_map(|(_, entry)| if let End::Called(call) = entry.facts.end { Some(call.charged) } else { None });
+fn describe_charge(story: &RequestHistory) -> Option<String> {
+    let calls = story.tries.iter().filter_map(|(_, entry)| {
+        if let AttemptEnd::Called(call) = entry.facts.end { Some(call.charged) } else { None }
+    });
     let add = |(tokens, cost): (u64, u64), used: Amounts| {
         (tokens.saturating_add(used.tokens).saturating_add(used.extra_tokens), cost.saturating_add(used.cost_nano_usd))
     };
@@ -255,24 +259,24 @@ fn size(entry: &Entry) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::usage::decisions::LimitOf;
+    use store::usage::decisions::ReachedLimitOwner;
 
     #[test]
     fn a_rejection_below_the_rate_limit_is_explained_by_the_burst_allowance() {
-        let mut limit = LimitMet::unknown(LimitOf::Pool("m".into()), Dimension::Requests);
+        let mut limit = ReachedLimit::unknown(ReachedLimitOwner::Pool("m".into()), Dimension::Requests);
         limit.most = 60;
         limit.per_us = 60_000_000;
-        let burst = rate_exhausted(&limit, 5, "");
+        let burst = explain_rate_limit(&limit, 5, "");
         assert!(burst.starts_with("its burst allowance was exhausted. Only 5 requests had been used"), "{burst}");
         assert_eq!(
-            rate_exhausted(&limit, 60, ""),
+            explain_rate_limit(&limit, 60, ""),
             "the limit was exhausted, because 60 requests had been used in the preceding minute"
         );
     }
 
     #[test]
     fn a_request_that_a_fallback_served_is_not_described_as_undelayed() {
-        assert_eq!(succeeded(1, None), "succeeded without waiting in the queue");
-        assert_eq!(succeeded(2, None), "succeeded on attempt 2");
+        assert_eq!(describe_success(1, None), "succeeded without waiting in the queue");
+        assert_eq!(describe_success(2, None), "succeeded on attempt 2");
     }
 }

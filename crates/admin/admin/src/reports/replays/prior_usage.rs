@@ -2,54 +2,55 @@
 //! last seven days starts.
 
 use crate::error::AdminError;
-use crate::limits::quota_history::{counted_of, sums_between, window_at, window_begins_us};
+use crate::limits::quota_history::{quota_amount, totals_between, window_at, window_start_us};
 use crate::limits::quotas::QuotaLedger;
 use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
-use replay::UsedBefore;
+use replay::PriorUsage;
 use std::collections::HashMap;
-use store::identity::{Identity, ModelQuotas, Size};
-use store::usage::{By, Only, UsageSum};
+use store::identity::{Identity, ModelQuotas, ReportSize};
+use store::usage::{GroupBy, ReportFilter, UsageSum};
 
 /// The usage of each model in one time range, by key, user or team ID.
-type Sums = HashMap<String, Vec<(String, UsageSum)>>;
+type TotalsByTenant = HashMap<String, Vec<(String, UsageSum)>>;
 
 /// A cache of the usage totals that have been read.
-pub(super) struct UsedBefores<'a> {
+pub(super) struct PriorUsageCache<'a> {
     identity: &'a Identity,
     quotas: &'a QuotaLedger,
     begins_us: u64,
-    known: HashMap<(ScopeKind, u64, u64), Sums>,
+    known: HashMap<(ScopeKind, u64, u64), TotalsByTenant>,
 }
 
-impl<'a> UsedBefores<'a> {
+impl<'a> PriorUsageCache<'a> {
     pub(super) fn new(identity: &'a Identity, quotas: &'a QuotaLedger, begins_us: u64) -> Self {
         Self { identity, quotas, begins_us, known: HashMap::new() }
     }
 
     /// Returns the earlier usage of the quotas of a key, user or team, or of one of its model groups.
-    pub(super) async fn of(
+    pub(super) async fn get(
         &mut self,
         owner: Scope,
         limits: &TenantLimits,
         group: Option<&ModelQuotas>,
-    ) -> Result<Vec<UsedBefore>, AdminError> {
+    ) -> Result<Vec<PriorUsage>, AdminError> {
         let mut all = Vec::new();
         let begins_us = self.begins_us;
         let calendar = &self.quotas.calendar;
         for (kind, _) in limits.quotas.iter().filter(|(_, limit)| !limit.soft) {
             let window = window_at(calendar, limits.clock, kind, begins_us);
-            let open = self.quotas.of(limits.scope).into_iter().find(|used| (used.kind, used.window) == (kind, window));
+            let open =
+                self.quotas.usage(limits.scope).into_iter().find(|used| (used.kind, used.window) == (kind, window));
             let used = match open {
                 // Prefer the ledger, which accounts for refunds and for the time at which the quota started counting.
                 Some(open) => open.used.saturating_sub(self.sum(owner, group, kind, begins_us, u64::MAX).await?),
                 // A lifetime quota would only count from the moment at which it is set.
                 None if kind.is_total() => 0,
                 None => {
-                    let from_us = window_begins_us(calendar, limits.clock, kind, begins_us);
+                    let from_us = window_start_us(calendar, limits.clock, kind, begins_us);
                     self.sum(owner, group, kind, from_us, begins_us).await?
                 }
             };
-            all.extend((used > 0).then_some(UsedBefore { limits: *limits, kind, window, used }));
+            all.extend((used > 0).then_some(PriorUsage { limits: *limits, kind, window, used }));
         }
         Ok(all)
     }
@@ -68,20 +69,20 @@ impl<'a> UsedBefores<'a> {
         }
         let sums = self.known[&place].get(&hex::encode(owner.id)).into_iter().flatten();
         let counted = sums.filter(|(model, _)| group.is_none_or(|group| group.patterns().allows(model)));
-        Ok(counted.map(|(_, sum)| counted_of(kind, sum)).fold(0, u64::saturating_add))
+        Ok(counted.map(|(_, sum)| quota_amount(kind, sum)).fold(0, u64::saturating_add))
     }
 
-    async fn read(&self, (kind, from_us, to_us): (ScopeKind, u64, u64)) -> Result<Sums, AdminError> {
+    async fn read(&self, (kind, from_us, to_us): (ScopeKind, u64, u64)) -> Result<TotalsByTenant, AdminError> {
         let by = match kind {
-            ScopeKind::Team => By::Team,
-            ScopeKind::User => By::User,
-            ScopeKind::Key | ScopeKind::Session => By::Key,
+            ScopeKind::Team => GroupBy::Team,
+            ScopeKind::User => GroupBy::User,
+            ScopeKind::Key | ScopeKind::Session => GroupBy::Key,
         };
         let calendar = self.quotas.calendar.clone();
-        let rows = self.identity.report(Size::Sum, async move |database| {
-            sums_between(&database, &[by, By::Model], &Only::default(), from_us..to_us, &calendar).await
+        let rows = self.identity.report(ReportSize::Sum, async move |database| {
+            totals_between(&database, &[by, GroupBy::Model], &ReportFilter::default(), from_us..to_us, &calendar).await
         });
-        let mut sums = Sums::new();
+        let mut sums = TotalsByTenant::new();
         for mut row in rows.await? {
             let model = row.of.pop().unwrap_or_default();
             let id = row.of.pop().unwrap_or_default();

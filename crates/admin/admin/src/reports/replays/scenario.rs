@@ -2,11 +2,11 @@
 
 use crate::limits::quotas::QuotaLedger;
 use crate::limits::tenant_cache::Tenant;
-use crate::limits::time_rule_views::{hours, own_limits};
+use crate::limits::time_rule_views::{base_limits, parse_hours};
 use engine::App;
 use engine::admission::Options;
 use ledger::model::{BucketLimit, PoolLimits, Rate, Scope, TimeRule, TimedKind, TimedSubject};
-use replay::{Guesses, Setup};
+use replay::{EstimateBias, Setup};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use store::identity::LimitsChange;
 const MINUTE_US: u128 = 60_000_000;
 
 /// The limits in effect, according to the ledger and the configuration.
-pub(crate) struct Today {
+pub(crate) struct CurrentLimits {
     /// Each pool's own limits without schedules, and the limits that its provider has reported.
     pools: BTreeMap<Arc<str>, [PoolLimits; 2]>,
     /// The names of the pools that would contain the limits of each model's targets, for a model with several targets.
@@ -42,16 +42,16 @@ pub(crate) struct Scenario {
     /// The values that schedules leave unchanged.
     pub(crate) kept: BTreeSet<(TimedSubject, TimedKind)>,
     /// The assumptions for values that are not known exactly.
-    pub(crate) guesses: Guesses,
+    pub(crate) guesses: EstimateBias,
     /// Whether the replay records the effect of each limit.
     pub(crate) is_watched: bool,
 }
 
-impl Today {
-    pub(super) fn of(app: &App, quotas: &QuotaLedger) -> Self {
+impl CurrentLimits {
+    pub(super) fn capture(app: &App, quotas: &QuotaLedger) -> Self {
         let (pools, rules) = quotas.leader.with_state(|state| (state.pools(state.stamp()), state.time_rules().clone()));
         let pools = pools.into_iter().map(|pool| {
-            let own = own_limits(&rules, &pool.name, pool.limits);
+            let own = base_limits(&rules, &pool.name, pool.limits);
             (pool.name, [own, pool.provider.limits])
         });
         let models = app.pools.all();
@@ -61,9 +61,9 @@ impl Today {
         });
         let mut all = rules.rules().to_vec();
         for rule in &mut all {
-            rule.sets.retain(|(of, value)| rules.by_hand(of, value.kind()) != Some(true));
+            rule.sets.retain(|(of, value)| rules.manual_override(of, value.kind()) != Some(true));
         }
-        let options = Options::of(&app.pools.configured().served);
+        let options = Options::from_config(&app.pools.served_config().served);
         let has_limits = options.enabled;
         let has_priorities = app.priorities.are_enabled();
         let with_replicas =
@@ -91,12 +91,16 @@ impl Today {
 
     /// Returns whether any target of a model has its own limits or provider limits.
     pub(crate) fn has_limited_targets(&self, scenario: &Scenario, label: &str) -> bool {
-        self.targets.get(label).into_iter().flatten().any(|name| self.in_force(scenario, name) != PoolLimits::default())
+        self.targets
+            .get(label)
+            .into_iter()
+            .flatten()
+            .any(|name| self.active_limits(scenario, name) != PoolLimits::default())
     }
 
-    fn in_force(&self, scenario: &Scenario, label: &str) -> PoolLimits {
+    fn active_limits(&self, scenario: &Scenario, label: &str) -> PoolLimits {
         let providers = self.pools.get(label).map(|[_, providers]| *providers).unwrap_or_default();
-        least(self.own_limits(scenario, label).unwrap_or_default(), providers)
+        min_limits(self.own_limits(scenario, label).unwrap_or_default(), providers)
     }
 
     /// Returns a model's effective limits: its own limits, or the sum of its targets' limits where that is lower.
@@ -104,9 +108,9 @@ impl Today {
         if !self.has_limits {
             return PoolLimits::default();
         }
-        let targets = self.targets.get(label).into_iter().flatten().map(|name| self.in_force(scenario, name));
-        let limits = least(self.in_force(scenario, label), targets.reduce(sum).unwrap_or_default());
-        scenario.scaled.get(label).map_or(limits, |percent| scaled(limits, *percent))
+        let targets = self.targets.get(label).into_iter().flatten().map(|name| self.active_limits(scenario, name));
+        let limits = min_limits(self.active_limits(scenario, label), targets.reduce(sum).unwrap_or_default());
+        scenario.scaled.get(label).map_or(limits, |percent| scale_limits(limits, *percent))
     }
 
     pub(super) fn setup(&self, scenario: &Scenario, step_us: u64) -> Setup {
@@ -114,7 +118,7 @@ impl Today {
         let rules = stay.chain(scenario.rules.values().flatten()).filter(|_| self.has_limits).filter_map(|rule| {
             let mut rule = rule.clone();
             rule.sets.retain(|(of, value)| !scenario.kept.contains(&(of.clone(), value.kind())));
-            hours(&rule.text).map(|hours| (rule, hours))
+            parse_hours(&rule.text).map(|hours| (rule, hours))
         });
         let Options { policy, queue_depth, calendar, .. } = &self.options;
         Setup {
@@ -133,7 +137,7 @@ impl Scenario {
     pub(crate) fn tenant<'a>(&'a self, today: &'a Tenant) -> Cow<'a, Tenant> {
         let tenant = self.tenants.get(&today.scope).unwrap_or(today);
         match tenant.profile.as_ref().and_then(|name| self.profiles.get(name)) {
-            Some(change) => Cow::Owned(Tenant { limits: change.over(tenant.limits), ..tenant.clone() }),
+            Some(change) => Cow::Owned(Tenant { limits: change.apply_to(tenant.limits), ..tenant.clone() }),
             None => Cow::Borrowed(tenant),
         }
     }
@@ -144,7 +148,7 @@ fn per_min(limit: BucketLimit) -> u64 {
 }
 
 /// Returns the lower value of each limit.
-fn least(one: PoolLimits, other: PoolLimits) -> PoolLimits {
+fn min_limits(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     let lower =
         |at: usize| [one, other].into_iter().filter_map(|of| of.rates()[at]).min_by_key(|limit| per_min(*limit));
     let concurrent = one.concurrent.into_iter().chain(other.concurrent).min();
@@ -163,7 +167,7 @@ fn sum(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     PoolLimits { concurrent, ..one.with_rates(std::array::from_fn(both)) }
 }
 
-fn scaled(limits: PoolLimits, percent: u64) -> PoolLimits {
+fn scale_limits(limits: PoolLimits, percent: u64) -> PoolLimits {
     let scale = |amount: u64| amount.saturating_mul(percent).saturating_add(50) / 100;
     let bucket =
         |limit: BucketLimit| BucketLimit { rate: Rate::per_min(scale(per_min(limit))), burst: scale(limit.burst) };
@@ -186,7 +190,10 @@ mod tests {
         };
         let shown = |limits: PoolLimits| (limits.tokens.map(|limit| (per_min(limit), limit.burst)), limits.concurrent);
         assert_eq!(shown(sum(of(10, Some(2)), of(20, None))), (Some((1_800, 30)), None));
-        assert_eq!(shown(least(of(0, Some(8)), sum(of(10, Some(2)), of(20, Some(3))))), (Some((1_800, 30)), Some(5)));
-        assert_eq!(shown(scaled(of(10, Some(6)), 133)), (Some((798, 13)), Some(8)));
+        assert_eq!(
+            shown(min_limits(of(0, Some(8)), sum(of(10, Some(2)), of(20, Some(3))))),
+            (Some((1_800, 30)), Some(5))
+        );
+        assert_eq!(shown(scale_limits(of(10, Some(6)), 133)), (Some((798, 13)), Some(8)));
     }
 }

@@ -1,18 +1,18 @@
 //! Parses a request's changes to a guardrail rule and merges them into the current rule.
 
 use super::super::fields::Fields;
-use super::ALL;
+use super::ALL_RULES;
 use super::external_filter::FilterFields;
 use crate::error::AdminError;
 use firewall::builtin;
-use firewall::rules::{Finds, For, LONGEST, LONGEST_MAX, LooksAt, Mode, Rule, RuleSet};
-use firewall::scan::{Scanner, Way};
+use firewall::rules::{DEFAULT_MATCH_BYTES, Detector, MATCH_BYTES_MAX, Mode, Rule, RuleScope, RuleSet, ScanTarget};
+use firewall::scan::{Direction, Scanner};
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 
 /// The fields of a rule that a request can set. Omitted fields keep their values.
 pub(super) struct RuleFields {
-    scope: For,
+    scope: RuleScope,
     /// The new mode. `Some(None)` inherits the mode of the broader scope.
     mode: Option<Option<Mode>>,
     pattern: Option<String>,
@@ -21,11 +21,11 @@ pub(super) struct RuleFields {
     filter: FilterFields,
     near: Option<Vec<String>>,
     allow: Option<Vec<String>>,
-    looks_at: Option<LooksAt>,
+    looks_at: Option<ScanTarget>,
 }
 
 impl RuleFields {
-    pub(super) fn read(fields: &mut Fields, scope: For) -> Result<Self, AdminError> {
+    pub(super) fn read(fields: &mut Fields, scope: RuleScope) -> Result<Self, AdminError> {
         let texts = |fields: &mut Fields, name| if fields.has(name) { fields.texts(name).map(Some) } else { Ok(None) };
         Ok(Self {
             scope,
@@ -34,43 +34,43 @@ impl RuleFields {
                 .map(|mode| mode.map(|mode| parse_mode(&mode)).transpose())
                 .transpose()?,
             pattern: fields.text("pattern")?,
-            longest: fields.whole("longest", LONGEST_MAX as u64)?,
+            longest: fields.unsigned("longest", MATCH_BYTES_MAX as u64)?,
             words: texts(fields, "words")?,
             filter: FilterFields::read(fields)?,
             near: texts(fields, "near")?,
             allow: texts(fields, "allow")?,
-            looks_at: fields.text("looks_at")?.map(|text| parse_looks_at(&text)).transpose()?,
+            looks_at: fields.text("looks_at")?.map(|text| parse_direction(&text)).transpose()?,
         })
     }
 
     /// Returns whether the request configures an external guardrail.
-    pub(super) fn names_service(&self) -> bool {
+    pub(super) fn has_service(&self) -> bool {
         self.filter.is_given()
     }
 
     /// Returns the audit detail of the change. It omits the words, and the pattern, which may contain such words.
-    pub(super) fn noted(&self) -> Value {
+    pub(super) fn audit_detail(&self) -> Value {
         let count = |texts: &Option<Vec<String>>| texts.as_ref().map(Vec::len);
         let mode = self.mode.map(|mode| mode.map_or("inherit", Mode::as_str));
         let noted = value!({
             "for": (mode.is_some() || self.allow.is_some()).then(|| self.scope.to_string()), "mode": mode,
             "pattern_bytes": self.pattern.as_ref().map(String::len), "longest": self.longest,
             "words": count(&self.words), "near": count(&self.near), "allow": count(&self.allow),
-            "looks_at": self.looks_at, "service": self.filter.noted(),
+            "looks_at": self.looks_at, "service": self.filter.audit_detail(),
         });
         let Value::Object(noted) = noted else { return noted };
         noted.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
     }
 
     /// Sets the mode of every rule.
-    pub(super) fn over_all(&self, rules: &mut RuleSet) -> Result<(), AdminError> {
+    pub(super) fn apply_to_all(&self, rules: &mut RuleSet) -> Result<(), AdminError> {
         let is_more = self.pattern.is_some()
             || self.longest.is_some()
             || self.words.is_some()
             || self.near.is_some()
             || self.allow.is_some()
             || self.looks_at.is_some()
-            || self.names_service();
+            || self.has_service();
         let Some(mode) = self.mode.filter(|_| !is_more) else {
             return Err(AdminError::invalid(
                 "mode",
@@ -84,15 +84,15 @@ impl RuleFields {
         // Name detection takes seconds, so it runs only where that rule was enabled explicitly.
         let is_set = |rule: &&mut Rule| {
             let is_on = rule.modes.get(&self.scope).is_some_and(|mode| *mode != Mode::Disabled);
-            !matches!(rule.finds, Finds::Names(_)) || is_on || mode == Some(Mode::Disabled)
+            !matches!(rule.finds, Detector::Names(_)) || is_on || mode == Some(Mode::Disabled)
         };
         rules.rules.values_mut().filter(is_set).for_each(|rule| set_mode(rule, &self.scope, mode));
         Ok(())
     }
 
     /// Applies these fields to one rule. A new rule starts in monitor mode unless a mode is given.
-    pub(super) fn over(self, name: &str, rules: &mut RuleSet) -> Result<(), AdminError> {
-        if name == ALL {
+    pub(super) fn apply_to(self, name: &str, rules: &mut RuleSet) -> Result<(), AdminError> {
+        if name == ALL_RULES {
             return Err(AdminError::invalid(
                 "name",
                 "The name \"all\" is reserved, because it refers to all guardrails. Choose a different name.",
@@ -102,33 +102,33 @@ impl RuleFields {
         let mut rule = before.clone().unwrap_or_default();
         if before.is_none() && self.mode.is_none() {
             // An external guardrail only receives the text of the scope that was specified.
-            rule.modes.insert(if self.names_service() { self.scope.clone() } else { For::Cluster }, Mode::Monitor);
+            rule.modes.insert(if self.has_service() { self.scope.clone() } else { RuleScope::Cluster }, Mode::Monitor);
         }
         if let Some(mode) = self.mode {
             set_mode(&mut rule, &self.scope, mode);
         }
         let Self { near, allow, looks_at, .. } = &self;
         let looks_at = *looks_at;
-        rule.near = near.clone().map_or(rule.near, trimmed);
-        match (allow.clone().map(trimmed), &self.scope) {
+        rule.near = near.clone().map_or(rule.near, trim_and_dedup);
+        match (allow.clone().map(trim_and_dedup), &self.scope) {
             (None, _) => {}
-            (Some(allow), For::Cluster) => rule.allow = allow,
+            (Some(allow), RuleScope::Cluster) => rule.allow = allow,
             (Some(allow), _) if allow.is_empty() => _ = rule.allow_for.remove(&self.scope),
             (Some(allow), of) => _ = rule.allow_for.insert(of.clone(), allow),
         }
-        rule.finds = self.finds(rule.finds)?;
+        rule.finds = self.merge_detector(rule.finds)?;
         let is_filter = rule.finds.service().is_some();
         // Responses are delayed by an external guardrail, so by default it scans only requests.
-        let of_new = if is_filter { LooksAt::Requests } else { LooksAt::Both };
+        let of_new = if is_filter { ScanTarget::Requests } else { ScanTarget::Both };
         rule.looks_at = looks_at.unwrap_or(if before.is_none() { of_new } else { rule.looks_at });
-        if before.as_ref().is_none_or(|before| !looks_alike(before, &rule)) {
+        if before.as_ref().is_none_or(|before| !matches_same_content(before, &rule)) {
             build(name, &mut rule)?;
         }
         rules.rules.insert(name.to_owned(), rule);
         Ok(())
     }
 
-    fn finds(self, before: Finds) -> Result<Finds, AdminError> {
+    fn merge_detector(self, before: Detector) -> Result<Detector, AdminError> {
         let own = [("pattern", self.pattern.is_some()), ("words", self.words.is_some())];
         let own = own.into_iter().filter(|(_, is_there)| *is_there).map(|(kind, _)| kind);
         let named: Vec<&str> = own.chain(self.filter.kinds()).collect();
@@ -142,22 +142,22 @@ impl RuleFields {
             ));
         }
         let longest = self.longest.and_then(|longest| usize::try_from(longest).ok());
-        let finds = self.filter.over(match (self.pattern, self.words, before) {
-            (Some(pattern), ..) => Finds::Pattern { pattern, longest: longest.unwrap_or(LONGEST) },
-            (_, Some(words), _) => Finds::Words { words: trimmed(words) },
-            (.., Finds::Pattern { pattern, longest: before }) => {
-                Finds::Pattern { pattern, longest: longest.unwrap_or(before) }
+        let finds = self.filter.apply_to(match (self.pattern, self.words, before) {
+            (Some(pattern), ..) => Detector::Pattern { pattern, longest: longest.unwrap_or(DEFAULT_MATCH_BYTES) },
+            (_, Some(words), _) => Detector::Words { words: trim_and_dedup(words) },
+            (.., Detector::Pattern { pattern, longest: before }) => {
+                Detector::Pattern { pattern, longest: longest.unwrap_or(before) }
             }
             (.., before) => before,
         })?;
-        if longest.is_some() && !matches!(finds, Finds::Pattern { .. }) {
+        if longest.is_some() && !matches!(finds, Detector::Pattern { .. }) {
             return Err(AdminError::invalid("longest", "applies only to guardrails that have a `pattern`"));
         }
         Ok(finds)
     }
 }
 
-fn set_mode(rule: &mut Rule, scope: &For, mode: Option<Mode>) {
+fn set_mode(rule: &mut Rule, scope: &RuleScope, mode: Option<Mode>) {
     match mode {
         Some(mode) => _ = rule.modes.insert(scope.clone(), mode),
         None => _ = rule.modes.remove(scope),
@@ -165,29 +165,29 @@ fn set_mode(rule: &mut Rule, scope: &For, mode: Option<Mode>) {
 }
 
 /// Trims the strings and removes empty strings and duplicates, preserving the order.
-fn trimmed(texts: Vec<String>) -> Vec<String> {
+fn trim_and_dedup(texts: Vec<String>) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let texts = texts.into_iter().map(|text| text.trim().to_owned());
     texts.filter(|text| !text.is_empty() && seen.insert(text.clone())).collect()
 }
 
 /// Returns whether two rules match the same content, regardless of their modes.
-fn looks_alike(one: &Rule, other: &Rule) -> bool {
+fn matches_same_content(one: &Rule, other: &Rule) -> bool {
     (&one.finds, &one.near, &one.allow, &one.allow_for) == (&other.finds, &other.near, &other.allow, &other.allow_for)
 }
 
 /// Compiles a rule once, so that no node receives a rule that fails to compile. For a pattern, also records the longest
 /// possible match.
 fn build(name: &str, rule: &mut Rule) -> Result<(), AdminError> {
-    let modes = BTreeMap::from([(For::Cluster, Mode::Redact)]);
-    let looking = Rule { modes, looks_at: LooksAt::Both, ..rule.clone() };
+    let modes = BTreeMap::from([(RuleScope::Cluster, Mode::Redact)]);
+    let looking = Rule { modes, looks_at: ScanTarget::Both, ..rule.clone() };
     let rules = RuleSet { rules: [(name.to_owned(), looking)].into(), ..RuleSet::default() };
     let bad = |bad: firewall::rules::BadRule| AdminError::from(bad);
     rules.check().map_err(bad)?;
     let scanner = Scanner::new(&rules).map_err(bad)?;
-    if let Finds::Pattern { longest, .. } = &mut rule.finds {
-        let whose = firewall::rules::Whose::default();
-        *longest = scanner.longest(&scanner.modes(whose, Way::Request));
+    if let Detector::Pattern { longest, .. } = &mut rule.finds {
+        let whose = firewall::rules::RuleSubject::default();
+        *longest = scanner.max_match_len(&scanner.modes(whose, Direction::Request));
     }
     Ok(())
 }
@@ -198,11 +198,11 @@ pub(super) fn parse_mode(text: &str) -> Result<Mode, AdminError> {
     mode.ok_or_else(|| AdminError::invalid("mode", format!("must be one of {}", names())))
 }
 
-fn parse_looks_at(text: &str) -> Result<LooksAt, AdminError> {
+fn parse_direction(text: &str) -> Result<ScanTarget, AdminError> {
     match text {
-        "both" => Ok(LooksAt::Both),
-        "requests" => Ok(LooksAt::Requests),
-        "answers" => Ok(LooksAt::Answers),
+        "both" => Ok(ScanTarget::Both),
+        "requests" => Ok(ScanTarget::Requests),
+        "answers" => Ok(ScanTarget::Answers),
         _ => Err(AdminError::invalid("looks_at", "must be `both`, `requests` or `answers`")),
     }
 }

@@ -10,10 +10,10 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::screening::Match;
-use firewall::placeholder::StandIns;
-use firewall::rules::{Finds, For, LooksAt, Mode, Rule, RuleSet, Whose};
-use firewall::scan::{Found, Scanner, Way};
-use firewall::text_stream::joined;
+use firewall::placeholder::Placeholders;
+use firewall::rules::{Detector, Mode, Rule, RuleScope, RuleSet, RuleSubject, ScanTarget};
+use firewall::scan::{Direction, RuleMatch, Scanner};
+use firewall::text_stream::merge_overlaps;
 use firewall::{builtin, rules::BadRule};
 use http::StatusCode;
 use ledger::model::ScopeKind;
@@ -27,27 +27,27 @@ const BODY_MAX: usize = 1 << 20;
 
 /// The key, team or model whose request the test simulates.
 #[derive(Default)]
-struct As {
+struct SimulatedCaller {
     key: [u8; 16],
     team: Option<[u8; 16]>,
     model: [String; 3],
 }
 
-pub(in super::super) async fn try_text(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+pub(in super::super) async fn test_text(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let text = fields.text("text")?;
     let of = fields.text("as")?;
     let rules = fields.objects("rules")?;
-    fields.done()?;
+    fields.finish()?;
     let text = text.ok_or_else(|| AdminError::invalid("text", "is required"))?;
-    let whose = whose(&admin, of).await?;
+    let whose = resolve_caller(&admin, of).await?;
     let mut tried = Vec::new();
     for mut rule in rules {
         let name = rule
             .text("name")?
             .ok_or_else(|| AdminError::invalid("name", "Every entry in `rules` must have a `name`."))?;
-        let given = RuleFields::read(&mut rule, For::Cluster)?;
-        rule.done()?;
+        let given = RuleFields::read(&mut rule, RuleScope::Cluster)?;
+        rule.finish()?;
         tried.push((name, given));
     }
     let rules = admin.settings.rules.state().await.rules;
@@ -55,43 +55,45 @@ pub(in super::super) async fn try_text(State(admin): State<Admin>, request: Requ
     // rule that is only being tested cannot direct the text to an address.
     let mut names = BTreeMap::new();
     for (name, rule) in rules.rules.iter().filter(|(name, _)| tried.iter().all(|(other, _)| other != *name)) {
-        if let Finds::Names(service) = &rule.finds {
-            names.extend(admin.app.firewall_services.names_in(service, &text).await.map(|found| (name.clone(), found)));
+        if let Detector::Names(service) = &rule.finds {
+            names.extend(
+                admin.app.firewall_services.find_names(service, &text).await.map(|found| (name.clone(), found)),
+            );
         }
     }
     let found = tokio::task::spawn_blocking(move || {
         let mut rules = rules;
         for (name, given) in tried {
-            given.over(&name, &mut rules)?;
+            given.apply_to(&name, &mut rules)?;
         }
         find(&rules, &whose, &text, &names)
     });
     Ok(json(StatusCode::OK, &found.await.map_err(|_| AdminError::Internal)??))
 }
 
-async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
-    let Some(text) = text else { return Ok(As::default()) };
+async fn resolve_caller(admin: &Admin, text: Option<String>) -> Result<SimulatedCaller, AdminError> {
+    let Some(text) = text else { return Ok(SimulatedCaller::default()) };
     match text.split_once(':') {
         Some(("key", name)) => {
-            let caller = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::naming(name))?.caller;
-            Ok(As { key: caller.key_id, team: caller.team, ..As::default() })
+            let caller = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::with_name(name))?.caller;
+            Ok(SimulatedCaller { key: caller.key_id, team: caller.team, ..SimulatedCaller::default() })
         }
-        Some(("team", name)) => Ok(As {
+        Some(("team", name)) => Ok(SimulatedCaller {
             team: Some(
                 admin
                     .identity
                     .owner(ScopeKind::Team, &OwnerRef::parse(name))
                     .await
-                    .map_err(AdminError::naming(name))?
+                    .map_err(AdminError::with_name(name))?
                     .scope
                     .id,
             ),
-            ..As::default()
+            ..SimulatedCaller::default()
         }),
         Some(("model", name)) => {
             let found = admin.app.pools.find(name);
             let names = found.as_ref().map_or([name; 3], |found| [name, &found.model, &found.pool.label]);
-            Ok(As { model: names.map(str::to_owned), ..As::default() })
+            Ok(SimulatedCaller { model: names.map(str::to_owned), ..SimulatedCaller::default() })
         }
         _ => Err(AdminError::invalid("as", "must be `key:NAME`, `team:NAME` or `model:NAME`")),
     }
@@ -99,10 +101,15 @@ async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
 
 /// Scans the text with all rules, including disabled rules, so that users can see what a rule would match before they
 /// enable it.
-fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[Match]>>) -> Result<Value, AdminError> {
+fn find(
+    rules: &RuleSet,
+    whose: &SimulatedCaller,
+    text: &str,
+    names: &BTreeMap<String, Arc<[Match]>>,
+) -> Result<Value, AdminError> {
     let bad = |bad: BadRule| AdminError::from(bad);
     let model = whose.model.each_ref().map(String::as_str);
-    let whose = Whose { key: whose.key, team: whose.team, model, other_models: &[] };
+    let whose = RuleSubject { key: whose.key, team: whose.team, model, other_models: &[] };
     let mut all: BTreeMap<String, Rule> = builtin::names().map(|name| (name.to_owned(), Rule::default())).collect();
     all.extend(rules.rules.clone());
     let modes: BTreeMap<String, Mode> = all.iter().map(|(name, rule)| (name.clone(), rule.mode(whose))).collect();
@@ -110,11 +117,11 @@ fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[M
     let outside: Vec<String> =
         all.extract_if(.., |name, rule| is_not_asked(name, rule)).map(|(name, _)| name).collect();
     for (name, rule) in &mut all {
-        rule.modes = [(For::Cluster, modes[name].max(Mode::Monitor))].into();
-        rule.looks_at = LooksAt::Both;
+        rule.modes = [(RuleScope::Cluster, modes[name].max(Mode::Monitor))].into();
+        rule.looks_at = ScanTarget::Both;
     }
     let scanner = Scanner::new(&RuleSet { rules: all, ..RuleSet::default() }).map_err(bad)?;
-    let looks = scanner.modes(whose, Way::Request);
+    let looks = scanner.modes(whose, Direction::Request);
     let mut found = scanner.find(&looks, text, "");
     let mut kinds = BTreeMap::new();
     for (rule, name, _) in scanner.rules().filter(|(rule, ..)| looks[usize::from(*rule)] != Mode::Disabled) {
@@ -124,24 +131,24 @@ fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[M
             .flat_map(|all| all.iter())
             .filter(|one| !scanner.allows(rule, &text[one.range.clone()]))
         {
-            found.push(Found { rule, at: one.range.clone() });
+            found.push(RuleMatch { rule, at: one.range.clone() });
             kinds.insert((rule, one.range.start), &one.kind);
         }
     }
     found.sort_by_key(|found| found.at.start);
-    let mode = |found: &Found| modes[&**scanner.name(found.rule)];
-    let place = |found: &Found| {
+    let mode = |found: &RuleMatch| modes[&**scanner.name(found.rule)];
+    let place = |found: &RuleMatch| {
         let [begin, end] = [found.at.start, found.at.end].map(|at| text[..at].chars().count());
         value!({ "rule": scanner.name(found.rule), "mode": mode(found), "begin": begin, "end": end })
     };
     let refused_by = found.iter().find(|found| mode(found) == Mode::Enforce).map(|found| scanner.name(found.rule));
-    let redacted: Vec<Found> = found.iter().filter(|found| mode(found) == Mode::Redact).cloned().collect();
+    let redacted: Vec<RuleMatch> = found.iter().filter(|found| mode(found) == Mode::Redact).cloned().collect();
     let mut after = String::new();
     let mut at = 0;
-    let mut stand_ins = StandIns::new([0; 32]);
-    for (place, rule) in joined(&redacted, &looks) {
+    let mut stand_ins = Placeholders::new([0; 32]);
+    for (place, rule) in merge_overlaps(&redacted, &looks) {
         after.push_str(&text[at..place.start]);
-        after.push_str(stand_ins.put(
+        after.push_str(stand_ins.redact(
             kinds.get(&(rule, place.start)).unwrap_or(&scanner.name(rule)),
             scanner.class(rule),
             &text[place.clone()],

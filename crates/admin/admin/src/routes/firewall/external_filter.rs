@@ -1,26 +1,26 @@
 //! Parses a request's settings for an external guardrail and merges them into the current settings.
 
 use super::super::fields::Fields;
-use super::pass_or_refuse;
+use super::read_unreadable_policy;
 use crate::error::AdminError;
 use crate::settings::redacted_settings::{missing_error, restore};
-use firewall::rules::{Finds, NEW_CHARACTERS_MAX, Service, Unreadable};
+use firewall::rules::{Detector, NEW_CHARACTERS_MAX, Service, UnreadablePolicy};
 
 /// A type of external guardrail: the field that selects it, the constructor for its rule, and its default timeout in
 /// milliseconds.
-type Kind = (&'static str, fn(Service) -> Finds, u64);
+type Kind = (&'static str, fn(Service) -> Detector, u64);
 
 const KINDS: [Kind; 6] = [
-    ("guardrail", Finds::Guardrail, 1_000),
-    ("presidio", Finds::Presidio, 1_000),
-    ("names", Finds::Names, 60_000),
-    ("prompt_shields", Finds::PromptShields, 5_000),
-    ("bedrock_guardrail", Finds::BedrockGuardrail, 5_000),
-    ("openai_moderation", Finds::OpenaiModeration, 5_000),
+    ("guardrail", Detector::Guardrail, 1_000),
+    ("presidio", Detector::Presidio, 1_000),
+    ("names", Detector::Names, 60_000),
+    ("prompt_shields", Detector::PromptShields, 5_000),
+    ("bedrock_guardrail", Detector::BedrockGuardrail, 5_000),
+    ("openai_moderation", Detector::OpenaiModeration, 5_000),
 ];
 
 /// The upper bound for `new_characters_max`. No deadline is long enough to scan more.
-const NEW_CHARACTERS_MOST: u64 = 10_000_000;
+const NEW_CHARACTERS_CEILING: u64 = 10_000_000;
 
 /// The fields of an external guardrail that a request can set. Omitted fields keep their values.
 pub(super) struct FilterFields {
@@ -39,7 +39,7 @@ struct Settings {
     entities: Option<Vec<String>>,
     score_percent_min: Option<u8>,
     new_characters_max: Option<u64>,
-    beyond: Option<Unreadable>,
+    beyond: Option<UnreadablePolicy>,
     guardrail_version: Option<String>,
 }
 
@@ -56,9 +56,11 @@ impl FilterFields {
             send_identity: if fields.has("send_identity") { Some(fields.flag("send_identity")?) } else { None },
             language: fields.text("language")?,
             entities: if fields.has("entities") { Some(fields.texts("entities")?) } else { None },
-            score_percent_min: fields.whole("score_percent_min", 100)?.and_then(|percent| u8::try_from(percent).ok()),
-            new_characters_max: fields.whole("new_characters_max", NEW_CHARACTERS_MOST)?,
-            beyond: pass_or_refuse(fields, "beyond")?,
+            score_percent_min: fields
+                .unsigned("score_percent_min", 100)?
+                .and_then(|percent| u8::try_from(percent).ok()),
+            new_characters_max: fields.unsigned("new_characters_max", NEW_CHARACTERS_CEILING)?,
+            beyond: read_unreadable_policy(fields, "beyond")?,
             guardrail_version: fields.text("guardrail_version")?,
         };
         Ok(Self { named, settings })
@@ -75,7 +77,7 @@ impl FilterFields {
     }
 
     /// Returns the new destination of scanned text for the audit log: the ARN, or only the origin of the URL.
-    pub(super) fn noted(&self) -> Option<String> {
+    pub(super) fn audit_detail(&self) -> Option<String> {
         let named = self.settings.url.as_ref().or(self.named.first().map(|(_, text)| text))?;
         if named.starts_with("arn:") {
             Some(named.clone())
@@ -85,7 +87,7 @@ impl FilterFields {
     }
 
     /// Applies these fields to a rule's detector and returns the result.
-    pub(super) fn over(mut self, before: Finds) -> Result<Finds, AdminError> {
+    pub(super) fn apply_to(mut self, before: Detector) -> Result<Detector, AdminError> {
         let named = self.named.pop();
         let of_before = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
         let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(of_before) else {
@@ -106,7 +108,7 @@ impl FilterFields {
             Some((_, url)) => service.url = url,
             None => {}
         }
-        self.settings.over(kind, &mut service)?;
+        self.settings.apply_to(kind, &mut service)?;
         let stored = before.service().map(|service| service.url.as_str());
         service.url = restore("url", &service.url, stored)
             .map_err(|secrets| missing_error(kind, &[format!("The URL is missing {secrets}")]))?;
@@ -115,7 +117,7 @@ impl FilterFields {
 }
 
 impl Settings {
-    fn over(self, kind: &str, service: &mut Service) -> Result<(), AdminError> {
+    fn apply_to(self, kind: &str, service: &mut Service) -> Result<(), AdminError> {
         let only = [
             ("new_characters_max", self.new_characters_max.is_some(), "names"),
             ("beyond", self.beyond.is_some(), "names"),
@@ -138,7 +140,7 @@ impl Settings {
             "names" => {
                 service.new_characters_max =
                     self.new_characters_max.or(service.new_characters_max).or(Some(NEW_CHARACTERS_MAX));
-                service.beyond = self.beyond.or(service.beyond).or(Some(Unreadable::Refuse));
+                service.beyond = self.beyond.or(service.beyond).or(Some(UnreadablePolicy::Refuse));
             }
             "bedrock_guardrail" if service.guardrail_version.is_empty() => {
                 service.guardrail_version = "DRAFT".to_owned()

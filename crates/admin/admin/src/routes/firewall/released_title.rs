@@ -1,6 +1,6 @@
 //! The `title` field of a guardrail in the admin API. Its released values never change; `description` has the current wording.
 
-use firewall::rules::Finds;
+use firewall::rules::Detector;
 
 /// The built-in rules whose released title differs from their description.
 const BUILT_IN: [(&str, &str); 21] = [
@@ -28,17 +28,17 @@ const BUILT_IN: [(&str, &str); 21] = [
 ];
 
 /// Returns the released title of a rule, or `None` if it equals the rule's description.
-pub(super) fn released_title(name: &str, finds: &Finds, url: &str) -> Option<String> {
+pub(super) fn released_title(name: &str, finds: &Detector, url: &str) -> Option<String> {
     Some(match finds {
-        Finds::BuiltIn => BUILT_IN.iter().find(|(rule, _)| *rule == name)?.1.to_owned(),
-        Finds::Pattern { .. } => "a pattern".to_owned(),
-        Finds::Guardrail(_) => format!("guardrail at {url}"),
-        Finds::Names(_) => format!("names, places, addresses, birth dates and document numbers, by {url}"),
-        Finds::PromptShields(_) => format!("Azure's Prompt Shields at {url}"),
-        Finds::BedrockGuardrail(service) => {
+        Detector::BuiltIn => BUILT_IN.iter().find(|(rule, _)| *rule == name)?.1.to_owned(),
+        Detector::Pattern { .. } => "a pattern".to_owned(),
+        Detector::Guardrail(_) => format!("guardrail at {url}"),
+        Detector::Names(_) => format!("names, places, addresses, birth dates and document numbers, by {url}"),
+        Detector::PromptShields(_) => format!("Azure's Prompt Shields at {url}"),
+        Detector::BedrockGuardrail(service) => {
             format!("Bedrock's {}, version {}", service.guardrail, service.guardrail_version)
         }
-        Finds::OpenaiModeration(_) => format!("OpenAI's moderation at {url}"),
-        Finds::Words { .. } | Finds::Presidio(_) => return None,
+        Detector::OpenaiModeration(_) => format!("OpenAI's moderation at {url}"),
+        Detector::Words { .. } | Detector::Presidio(_) => return None,
     })
 }

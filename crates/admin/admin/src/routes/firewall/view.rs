@@ -5,14 +5,14 @@ use super::released_title::released_title;
 use super::tenant;
 use crate::settings::rule_documents::FirewallState;
 use firewall::builtin;
-use firewall::rules::{Finds, For, Mode, Rule, Service};
+use firewall::rules::{Detector, Mode, Rule, RuleScope, Service};
 use gateway_config::redact;
 use ledger::model::Scope;
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 
 /// Returns the details of the rules that `asked` selects, including built-in rules that have never been configured.
-pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&str) -> bool) -> Value {
+pub(super) async fn rules_json(admin: &Admin, state: &FirewallState, asked: impl Fn(&str) -> bool) -> Value {
     let unset = Rule::default();
     let mut rules: BTreeMap<&str, &Rule> = builtin::names().map(|name| (name, &unset)).collect();
     rules.extend(state.rules.rules.iter().map(|(name, rule)| (name.as_str(), rule)));
@@ -24,9 +24,9 @@ pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&st
     let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
     let mut all = Vec::new();
     for (name, rule) in rules {
-        let mut shown = shown(name, rule, &names);
-        if let Finds::Names(service) = &rule.finds {
-            shown["reads"] = reads(admin, service).await;
+        let mut shown = rule_json(name, rule, &names);
+        if let Detector::Names(service) = &rule.finds {
+            shown["reads"] = name_service_info(admin, service).await;
         }
         all.push(shown);
     }
@@ -42,22 +42,22 @@ pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&st
 
 /// Returns the model that the `tokligence-names` service next to this node runs, and its speed. Returns null if the
 /// service does not respond.
-async fn reads(admin: &Admin, service: &Service) -> Value {
+async fn name_service_info(admin: &Admin, service: &Service) -> Value {
     let Some(about) = admin.app.firewall_services.names_model(service).await else { return Value::Null };
     let mut reads = value!(about);
     reads["seconds_for_100_kb"] = 100_000_u64.div_ceil(about.characters_per_second.max(1)).into();
     reads
 }
 
-fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
-    let everybody = rule.modes.get(&For::Cluster).copied().unwrap_or_default();
-    let others = rule.modes.iter().filter(|(scope, _)| **scope != For::Cluster);
-    let mode = |scope: &For, mode: Mode| {
+fn rule_json(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
+    let everybody = rule.modes.get(&RuleScope::Cluster).copied().unwrap_or_default();
+    let others = rule.modes.iter().filter(|(scope, _)| **scope != RuleScope::Cluster);
+    let mode = |scope: &RuleScope, mode: Mode| {
         let name = tenant(scope).and_then(|tenant| names.get(&tenant));
         value!({ "for": scope.to_string(), "name": name, "mode": mode })
     };
     let modes: Vec<Value> =
-        std::iter::once((&For::Cluster, &everybody)).chain(others).map(|(scope, of)| mode(scope, *of)).collect();
+        std::iter::once((&RuleScope::Cluster, &everybody)).chain(others).map(|(scope, of)| mode(scope, *of)).collect();
     let allow_for = rule.allow_for.iter().map(|(scope, allow)| {
         let name = tenant(scope).and_then(|tenant| names.get(&tenant));
         value!({ "for": scope.to_string(), "name": name, "allow": allow })
@@ -66,12 +66,12 @@ fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
     let mut shown = value!({
         "name": name, "title": title(name, rule), "description": description(name, rule),
         "kind": rule.finds.kind(), "modes": modes,
-        "looks_at": rule.looks_at, "near": rule.near, "allow": rule.allow, "allow_for": allow_for, "longest": longest(name, rule),
+        "looks_at": rule.looks_at, "near": rule.near, "allow": rule.allow, "allow_for": allow_for, "longest": longest_match_bytes(name, rule),
     });
     match &rule.finds {
-        Finds::BuiltIn => {}
-        Finds::Pattern { pattern, .. } => shown["pattern"] = value!(pattern),
-        Finds::Words { words } => shown["words"] = value!(words.len()),
+        Detector::BuiltIn => {}
+        Detector::Pattern { pattern, .. } => shown["pattern"] = value!(pattern),
+        Detector::Words { words } => shown["words"] = value!(words.len()),
         filter => shown["service"] = redact::json(value!(filter.service())),
     }
     shown
@@ -85,30 +85,30 @@ fn title(name: &str, rule: &Rule) -> String {
 fn description(name: &str, rule: &Rule) -> String {
     let url = rule.finds.service().map(|service| redact::url(&service.url)).unwrap_or_default();
     match &rule.finds {
-        Finds::BuiltIn => builtin::find(name).map_or_else(String::new, |known| known.title.to_owned()),
-        Finds::Pattern { .. } => "custom pattern".to_owned(),
-        Finds::Words { words } if words.len() == 1 => "1 word".to_owned(),
-        Finds::Words { words } => format!("{} words", words.len()),
-        Finds::Guardrail(_) => format!("external guardrail at {url}"),
-        Finds::Presidio(_) => format!("Presidio at {url}"),
-        Finds::Names(_) => {
+        Detector::BuiltIn => builtin::find(name).map_or_else(String::new, |known| known.title.to_owned()),
+        Detector::Pattern { .. } => "custom pattern".to_owned(),
+        Detector::Words { words } if words.len() == 1 => "1 word".to_owned(),
+        Detector::Words { words } => format!("{} words", words.len()),
+        Detector::Guardrail(_) => format!("external guardrail at {url}"),
+        Detector::Presidio(_) => format!("Presidio at {url}"),
+        Detector::Names(_) => {
             format!("names, places, addresses, birth dates and document numbers (detected by {url})")
         }
-        Finds::PromptShields(_) => format!("Azure Prompt Shields at {url}"),
-        Finds::BedrockGuardrail(service) => {
+        Detector::PromptShields(_) => format!("Azure Prompt Shields at {url}"),
+        Detector::BedrockGuardrail(service) => {
             format!("Bedrock guardrail {}, version {}", service.guardrail, service.guardrail_version)
         }
-        Finds::OpenaiModeration(_) => format!("OpenAI moderation at {url}"),
+        Detector::OpenaiModeration(_) => format!("OpenAI moderation at {url}"),
     }
 }
 
 /// Returns the length of a rule's longest match, in bytes. Up to this much of a response may be buffered until a match
 /// is decided.
-fn longest(name: &str, rule: &Rule) -> Option<usize> {
+fn longest_match_bytes(name: &str, rule: &Rule) -> Option<usize> {
     match &rule.finds {
-        Finds::BuiltIn => builtin::find(name).map(|known| known.longest),
-        Finds::Pattern { longest, .. } => Some(*longest),
-        Finds::Words { words } => words.iter().map(String::len).max(),
+        Detector::BuiltIn => builtin::find(name).map(|known| known.longest),
+        Detector::Pattern { longest, .. } => Some(*longest),
+        Detector::Words { words } => words.iter().map(String::len).max(),
         _ => None,
     }
 }

@@ -3,20 +3,20 @@
 use crate::error::AdminError;
 use crate::limits::quotas::QuotaUse;
 use crate::routes::Admin;
-use crate::routes::principal::Who;
+use crate::routes::principal::AdminPrincipal;
 use ledger::model::{QuotaKind, Scope, ScopeKind};
 use serde_json::json;
 use std::time::Duration;
-use store::identity::{Key, OutsideChange, quota_name};
+use store::identity::{ExternalChange, Key, quota_name};
 
 /// The pause between checks for running requests of a revoked key.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of such checks.
 const POLLS_MAX: u32 = 50;
 
 /// Starts each quota of a new key at the highest usage among the user's revoked keys with the same profile. Each of those keys started at
 /// the usage of its predecessors, so the highest value is the total.
-pub(super) async fn carry_over(admin: &Admin, who: &Who, key: &Key) -> Result<(), AdminError> {
+pub(super) async fn carry_over(admin: &Admin, who: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
     let Some((user, profile)) = key.caller.user.zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
         return Ok(());
@@ -36,14 +36,14 @@ pub(super) async fn carry_over(admin: &Admin, who: &Who, key: &Key) -> Result<()
     }
     admin.quotas.adjust_all(&adjustments, &who.actor.to_string()).await?;
     for (_, kind, delta) in adjustments {
-        let event = OutsideChange {
+        let event = ExternalChange {
             actor: who.actor.clone(),
             action: "quota.adjust".to_owned(),
             target_kind: "quota",
             target_name: store::format::scope(scope),
             detail: json!({ "quota": quota_name(kind), "delta": delta, "reason": "carried over from a revoked key" }),
         };
-        admin.identity.note(event).await;
+        admin.identity.record_audit(event).await;
     }
     Ok(())
 }
@@ -51,15 +51,15 @@ pub(super) async fn carry_over(admin: &Admin, who: &Who, key: &Key) -> Result<()
 /// Returns the usage of revoked keys after their last requests have settled on all nodes.
 async fn settled_usage(admin: &Admin, keys: &[[u8; 16]]) -> Result<Vec<QuotaUse>, AdminError> {
     for _ in 0..POLLS_MAX {
-        if !admin.capacity.leader().catches_up().await {
+        if !admin.capacity.leader().catch_up().await {
             return Err(AdminError::Unavailable("the cluster's leader".to_owned()));
         }
-        let usage = keys.iter().flat_map(|id| admin.quotas.of(Scope { kind: ScopeKind::Key, id: *id }));
+        let usage = keys.iter().flat_map(|id| admin.quotas.usage(Scope { kind: ScopeKind::Key, id: *id }));
         let usage: Vec<QuotaUse> = usage.collect();
         if usage.iter().all(|quota| quota.pending == 0) {
             return Ok(usage);
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let problem = "A key that you revoked still has requests in progress. Try again when they complete.".to_owned();
     Err(AdminError::Conflict { field: "name".to_owned(), problem })

@@ -4,7 +4,7 @@ use super::new_owner;
 use crate::error::{AdminError, json};
 use crate::routes::Admin;
 use crate::routes::fields::Fields;
-use crate::routes::principal::Who;
+use crate::routes::principal::AdminPrincipal;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -17,17 +17,18 @@ const BODY_MAX: usize = 8 << 20;
 
 pub(in crate::routes) async fn import_users(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let rows = fields.objects("users")?;
     let dry_run = fields.flag("dry_run")?;
-    fields.done()?;
+    fields.finish()?;
     let mut users = Vec::new();
     let mut refused = BTreeMap::new();
     for (at, mut row) in rows.into_iter().enumerate() {
-        let read = new_owner(&admin, &who, ScopeKind::User, &mut row).await.and_then(|user| row.done().map(|()| user));
+        let read =
+            new_owner(&admin, &who, ScopeKind::User, &mut row).await.and_then(|user| row.finish().map(|()| user));
         match read {
             Ok(user) => users.push((at, user)),
             Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {

@@ -4,43 +4,43 @@ use super::{Users, remove, show};
 use crate::error::{AdminError, json};
 use crate::routes::Admin;
 use crate::routes::fields::PathName;
-use crate::routes::principal::Who;
+use crate::routes::principal::AdminPrincipal;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use ledger::model::{Credential, Scope, ScopeKind};
 use serde_json::{Value, json as value};
-use store::identity::{Key, ListPage, OwnerRef, PAGE};
+use store::identity::{Key, ListPage, OwnerRef, PAGE_SIZE};
 
 /// Lists the user's own keys, which are revoked with the user, and the team's application keys, which the user may know
 /// but which stay valid.
-pub(in crate::routes) async fn keys_of(
+pub(in crate::routes) async fn list_keys(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
     let person =
-        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
-    who.sees_owner(&person)?;
+        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::with_name(&which))?;
+    who.require_view_owner(&person)?;
     let own = ListPage { user: Some(person.scope.id), team: who.team()?, ..ListPage::default() };
-    let stop = listed(&admin, own, |_| true).await?;
+    let stop = collect_keys(&admin, own, |_| true).await?;
     let mut stay = Vec::new();
-    for (team, _) in admin.identity.teams_of(person.scope.id).await? {
-        if who.sees(Some(team)).is_ok() {
+    for (team, _) in admin.identity.user_teams(person.scope.id).await? {
+        if who.require_view(Some(team)).is_ok() {
             let of_team = ListPage { team: Some(team), ..ListPage::default() };
-            stay.extend(listed(&admin, of_team, |key| key.caller.user.is_none()).await?);
+            stay.extend(collect_keys(&admin, of_team, |key| key.caller.user.is_none()).await?);
         }
     }
     Ok(json(StatusCode::OK, &value!({ "user": person.name, "stop": stop, "stay": stay })))
 }
 
-async fn listed(admin: &Admin, mut page: ListPage, is_meant: fn(&Key) -> bool) -> Result<Vec<Value>, AdminError> {
+async fn collect_keys(admin: &Admin, mut page: ListPage, is_meant: fn(&Key) -> bool) -> Result<Vec<Value>, AdminError> {
     let mut all = Vec::new();
     loop {
         let keys = admin.identity.list_keys(false, page.clone()).await?;
         let shown = |key: &Key| value!({ "id": hex::encode(key.caller.key_id), "name": &*key.caller.key_name, "team": key.team_name });
         all.extend(keys.iter().filter(|key| is_meant(key)).map(shown));
-        if keys.len() < PAGE as usize {
+        if keys.len() < PAGE_SIZE as usize {
             return Ok(all);
         }
         page.after = keys.last().map(|key| key.caller.key_id);
@@ -48,16 +48,16 @@ async fn listed(admin: &Admin, mut page: ListPage, is_meant: fn(&Key) -> bool) -
 }
 
 /// Deletes a user if necessary, and erases the user's names from the database.
-pub(in crate::routes) async fn forget(
+pub(in crate::routes) async fn erase(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
     let person =
-        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
+        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::with_name(&which))?;
     let id = hex::encode(person.scope.id);
     remove::<Users>(State(admin.clone()), who.clone(), PathName(id.clone())).await?;
-    admin.identity.forget_person(&person, &who.actor).await?;
+    admin.identity.anonymize_user(&person, &who.actor).await?;
     show::<Users>(State(admin), who, PathName(id)).await
 }
 
@@ -65,11 +65,11 @@ pub(in crate::routes) async fn forget(
 /// verified email address creates a new link.
 pub(in crate::routes) async fn unlink(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
     let user =
-        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
+        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::with_name(&which))?;
     let keys = admin.identity.sign_in_keys(user.scope.id).await?.into_iter();
     let keys: Vec<Credential> = keys.map(|id| Credential::Scope(Scope { kind: ScopeKind::Key, id })).collect();
     if !keys.is_empty() {

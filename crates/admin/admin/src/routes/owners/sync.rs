@@ -3,14 +3,14 @@
 //! An object from another gateway is identified by its ID in that gateway. Only the fields that changed there since the
 //! last import are applied, so local changes are preserved.
 
-use super::{Person, may_give, profile, shown};
+use super::{UserFields, authorize_role_grant, profile, to_json};
 use crate::error::{AdminError, json};
 use crate::routes::Admin;
 use crate::routes::fields::Fields;
 use crate::routes::keys::{self, KeyView};
 use crate::routes::period::instant;
 use crate::routes::permissions;
-use crate::routes::principal::Who;
+use crate::routes::principal::AdminPrincipal;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use gateway_config::calendar::Calendar;
@@ -18,35 +18,35 @@ use http::StatusCode;
 use ledger::model::ScopeKind;
 use serde_json::{Map, Value, json as value};
 use std::collections::{BTreeMap, HashMap, HashSet};
-use store::format::moment;
+use store::format::rfc3339;
 use store::identity::{
-    Key, KeyChange, KeyHash, ListPage, MemberKeysChange, Owner, OwnerChange, PAGE, Role, Source, StoreError, Taken,
-    TakenKey, TakenOwner, hashed_origin,
+    ImportEntry, ImportedKey, ImportedOwner, Key, KeyChange, KeyHash, ListPage, MemberKeysChange, Owner, OwnerChange,
+    PAGE_SIZE, Role, Source, StoreError, hashed_origin,
 };
 
 /// The maximum body size, which is enough for a hundred thousand users with their keys.
 const BODY_MAX: usize = 64 << 20;
 
 /// The maximum length of the display form that a key's issuer gave it, e.g. `sk-...abcd`.
-const SHOWN_CHARS_MAX: usize = 24;
+const DISPLAY_CHARS_MAX: usize = 24;
 
 pub(in crate::routes) async fn sync(
     State(admin): State<Admin>,
-    who: Who,
+    who: AdminPrincipal,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
+    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
     let from = fields.text("from")?.unwrap_or_default();
     let teams = fields.objects("teams")?;
     let users = fields.objects("users")?;
     let keys = fields.objects("keys")?;
     let suspend_missing = fields.flag("suspend_missing")?;
     let dry_run = fields.flag("dry_run")?;
-    fields.done()?;
+    fields.finish()?;
     if !keys.is_empty() {
-        who.root("Only a root_admin can import API keys.")?;
+        who.require_root("Only a root_admin can import API keys.")?;
     }
-    let mut sync = Sync {
+    let mut sync = SyncPlanner {
         admin: &admin,
         who: &who,
         from,
@@ -59,11 +59,11 @@ pub(in crate::routes) async fn sync(
         sync.owners(kind, rows, suspend_missing).await?;
     }
     let missing = sync.keys(keys).await?;
-    let Sync { mut steps, taken, .. } = sync;
+    let SyncPlanner { mut steps, taken, .. } = sync;
     let has_wrong = steps.iter().any(|step| step.why.is_some() && step.did == "refuse");
     let is_meant = !dry_run && !has_wrong;
-    let (places, taken): (Vec<usize>, Vec<Taken>) = taken.into_iter().unzip();
-    let refused = admin.identity.take_over(&taken, is_meant, &who.actor).await?;
+    let (places, taken): (Vec<usize>, Vec<ImportEntry>) = taken.into_iter().unzip();
+    let refused = admin.identity.import(&taken, is_meant, &who.actor).await?;
     let is_done = is_meant && refused.is_empty();
     for (at, error) in refused {
         let step = &mut steps[places[at]];
@@ -73,15 +73,15 @@ pub(in crate::routes) async fn sync(
     let body = value!({
         "done": is_done, "made": count("make"), "changed": count("change"), "suspended": count("suspend"),
         "same": count("same"), "refused": count("refuse"), "missing_keys": missing,
-        "skipped": steps.iter().filter(|step| step.did == "same" && step.why.is_some()).map(Step::shown).collect::<Vec<_>>(),
-        "steps": steps.iter().filter(|step| step.did != "same").map(Step::shown).collect::<Vec<_>>(),
+        "skipped": steps.iter().filter(|step| step.did == "same" && step.why.is_some()).map(RowOutcome::to_json).collect::<Vec<_>>(),
+        "steps": steps.iter().filter(|step| step.did != "same").map(RowOutcome::to_json).collect::<Vec<_>>(),
     });
     Ok(json(StatusCode::OK, &body))
 }
 
 /// The outcome for one row.
 #[derive(Debug)]
-struct Step {
+struct RowOutcome {
     kind: &'static str,
     at: Option<usize>,
     name: String,
@@ -91,13 +91,13 @@ struct Step {
     why: Option<String>,
 }
 
-impl Step {
+impl RowOutcome {
     /// Returns a row that the import leaves out, with the reason.
     fn skipped(kind: &'static str, at: usize, name: String, why: &str) -> Self {
         Self { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: Some(why.to_owned()) }
     }
 
-    fn shown(&self) -> Value {
+    fn to_json(&self) -> Value {
         let changes = self.changes.iter().map(|(field, [was, now])| value!({ "field": field, "was": was, "now": now }));
         value!({
             "kind": self.kind, "at": self.at, "name": self.name, "did": self.did, "changes": changes.collect::<Vec<_>>(),
@@ -106,14 +106,14 @@ impl Step {
     }
 }
 
-struct Sync<'a> {
+struct SyncPlanner<'a> {
     admin: &'a Admin,
-    who: &'a Who,
+    who: &'a AdminPrincipal,
     /// The name of the source gateway; empty for a spreadsheet.
     from: String,
-    steps: Vec<Step>,
+    steps: Vec<RowOutcome>,
     /// The changes to apply, each with the index of its step.
-    taken: Vec<(usize, Taken)>,
+    taken: Vec<(usize, ImportEntry)>,
     /// The local IDs of teams and users, by their IDs in the source.
     ids: HashMap<(ScopeKind, String), [u8; 16]>,
     /// The source IDs of teams and users that were removed here. An import does not bring them or their keys back.
@@ -129,7 +129,7 @@ struct Row {
     fields: Map<String, Value>,
 }
 
-impl Sync<'_> {
+impl SyncPlanner<'_> {
     async fn owners(&mut self, kind: ScopeKind, rows: Vec<Fields>, suspend_missing: bool) -> Result<(), AdminError> {
         if rows.is_empty() && self.from.is_empty() {
             return Ok(());
@@ -156,7 +156,7 @@ impl Sync<'_> {
                 && !is_recreated
             {
                 self.removed.insert((kind, there.to_owned()));
-                self.steps.push(Step::skipped(
+                self.steps.push(RowOutcome::skipped(
                     store::format::kind(kind),
                     at,
                     name,
@@ -171,7 +171,7 @@ impl Sync<'_> {
             let twice = !met.insert(id);
             let read = if twice {
                 Err(AdminError::invalid("name", format!("\"{name}\" appears in more than one row.")))
-            } else if by_origin.is_none() && found.is_some_and(|user| is_namesake(user, &email)) {
+            } else if by_origin.is_none() && found.is_some_and(|user| is_name_only_match(user, &email)) {
                 let problem = "This name belongs to a user who signs in with another email address. Use a different \
                     name, or update that user's address first.";
                 Err(AdminError::invalid("name", problem))
@@ -180,7 +180,7 @@ impl Sync<'_> {
             };
             let source = row.origin.map(|origin| Source { origin, said: row.said });
             let is_new = found.is_none();
-            let planned = read.map(|(change, changes)| (TakenOwner { kind, id, is_new, change, source }, changes));
+            let planned = read.map(|(change, changes)| (ImportedOwner { kind, id, is_new, change, source }, changes));
             self.record_owner(kind, at, name, planned)?;
         }
         if suspend_missing && kind == ScopeKind::User {
@@ -196,15 +196,15 @@ impl Sync<'_> {
         kind: ScopeKind,
         at: usize,
         name: String,
-        planned: Result<(TakenOwner, BTreeMap<String, [Value; 2]>), AdminError>,
+        planned: Result<(ImportedOwner, BTreeMap<String, [Value; 2]>), AdminError>,
     ) -> Result<(), AdminError> {
         let kind = store::format::kind(kind);
-        let mut step = Step { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
+        let mut step = RowOutcome { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
         match planned {
             Ok((owner, changes)) if owner.is_new || !changes.is_empty() => {
                 step.did = if owner.is_new { "make" } else { "change" };
                 step.changes = changes;
-                self.taken.push((self.steps.len(), Taken::Owner(Box::new(owner))));
+                self.taken.push((self.steps.len(), ImportEntry::Owner(Box::new(owner))));
             }
             Ok(_) => {}
             Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
@@ -219,28 +219,35 @@ impl Sync<'_> {
 
     /// Queues the suspension of this source's users whose IDs are not in `imported`.
     fn suspend_missing_users(&mut self, known: &[Owner], imported: &HashSet<[u8; 16]>) {
-        let is_theirs = |owner: &Owner| self.from.is_empty() || self.comes_from_there(owner.source.as_ref());
+        let is_theirs = |owner: &Owner| self.from.is_empty() || self.is_same_source(owner.source.as_ref());
         let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_theirs(owner));
         let missing = missing.filter(|owner| owner.role == Role::GatewayUser && owner.suspended_at.is_none());
         // End users behind a chat server's key never appear in an imported table.
-        let missing = missing.filter(|owner| !owner.scope.is_named_person());
+        let missing = missing.filter(|owner| !owner.scope.is_end_user());
         let missing: Vec<&Owner> = missing.collect();
         for owner in missing {
             let change = OwnerChange { suspended: Some(true), ..OwnerChange::default() };
-            let taken = TakenOwner {
+            let taken = ImportedOwner {
                 kind: ScopeKind::User,
                 id: owner.scope.id,
                 is_new: false,
                 change,
                 source: owner.source.clone(),
             };
-            self.taken.push((self.steps.len(), Taken::Owner(Box::new(taken))));
+            self.taken.push((self.steps.len(), ImportEntry::Owner(Box::new(taken))));
             let name = owner.name.clone();
-            self.steps.push(Step { kind: "user", at: None, name, did: "suspend", changes: BTreeMap::new(), why: None });
+            self.steps.push(RowOutcome {
+                kind: "user",
+                at: None,
+                name,
+                did: "suspend",
+                changes: BTreeMap::new(),
+                why: None,
+            });
         }
     }
 
-    fn comes_from_there(&self, source: Option<&Source>) -> bool {
+    fn is_same_source(&self, source: Option<&Source>) -> bool {
         source.is_some_and(|source| source.origin.split_once(':').is_some_and(|(from, _)| from == self.from))
     }
 
@@ -253,7 +260,7 @@ impl Sync<'_> {
         let dollars: Vec<String> =
             fields.keys().filter(|name| name.ends_with("_usd") && !name.ends_with("_nano_usd")).cloned().collect();
         for name in dollars {
-            let mut one = Fields::of_object([(name.clone(), fields[&name].clone())].into_iter().collect());
+            let mut one = Fields::from_object([(name.clone(), fields[&name].clone())].into_iter().collect());
             if let Ok(Some(nano)) = one.dollars(&name) {
                 fields.remove(&name);
                 fields.insert(name.replace("_usd", "_nano_usd"), nano.into());
@@ -269,10 +276,10 @@ impl Sync<'_> {
         row: &Row,
         found: Option<&Owner>,
     ) -> Result<(OwnerChange, BTreeMap<String, [Value; 2]>), AdminError> {
-        let now = found.map(shown).unwrap_or_default();
+        let now = found.map(to_json).unwrap_or_default();
         let (mut left, mut changes) =
             differences(row, found.and_then(|owner| owner.source.as_ref()), &now, self.admin.calendar());
-        if self.names_removed(&left, "team", ScopeKind::Team) {
+        if self.refers_to_removed(&left, "team", ScopeKind::Team) {
             // Without its team, a new user's keys would have no budget.
             left.remove("team");
             changes.remove("team");
@@ -280,19 +287,19 @@ impl Sync<'_> {
         }
         // A team from the same import cannot be looked up by name yet.
         let team = self.take_id(&mut left, "team", ScopeKind::Team);
-        let mut fields = Fields::of_object(left);
+        let mut fields = Fields::from_object(left);
         let name = fields.text("name")?;
         if found.is_none() && name.as_deref().is_none_or(str::is_empty) {
             return Err(AdminError::invalid("name", "is required"));
         }
-        let person = Person::read(self.admin, kind, &mut fields).await?;
+        let person = UserFields::read(self.admin, kind, &mut fields).await?;
         let profile = profile(&mut fields)?;
-        let suspended = fields.choice("suspended")?;
+        let suspended = fields.optional_bool("suspended")?;
         let tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
         let limits = fields.limits()?;
-        fields.done()?;
+        fields.finish()?;
         if let Some(role) = person.role.filter(|role| *role != Role::GatewayUser) {
-            may_give(self.admin, self.who, role)?;
+            authorize_role_grant(self.admin, self.who, role)?;
         }
         if let Some(owner) = found.filter(|_| !changes.is_empty()) {
             permissions::change_owner(self.admin, self.who, owner).await?;
@@ -325,7 +332,7 @@ impl Sync<'_> {
     }
 
     /// Returns whether a row's field refers to a team or a user that was removed here.
-    fn names_removed(&self, fields: &Map<String, Value>, field: &str, kind: ScopeKind) -> bool {
+    fn refers_to_removed(&self, fields: &Map<String, Value>, field: &str, kind: ScopeKind) -> bool {
         fields.get(field).and_then(Value::as_str).is_some_and(|id| self.removed.contains(&(kind, id.to_owned())))
     }
 
@@ -351,28 +358,26 @@ impl Sync<'_> {
             read.push((hash.ok_or_else(|| AdminError::invalid("sha256", "must be 64 hexadecimal digits"))?, fields));
         }
         let hashes: Vec<KeyHash> = read.iter().map(|(hash, _)| *hash).collect();
-        let known: HashMap<KeyHash, Key> = self.admin.identity.keys_with(&hashes).await?.into_iter().collect();
+        let known: HashMap<KeyHash, Key> = self.admin.identity.keys_by_hash(&hashes).await?.into_iter().collect();
         for (at, (hash, mut fields)) in read.into_iter().enumerate() {
-            let prefix: String = fields.text("shown")?.unwrap_or_default().chars().take(SHOWN_CHARS_MAX).collect();
-            let mut earlier = Vec::new();
-            for mut one in fields.objects("earlier")? {
-                let text = one.text("sha256")?.unwrap_or_default();
-                let mut hash = [0; 32];
-                if hex::decode_to_slice(text, &mut hash).is_ok() {
-                    earlier
-                        .extend(instant(&mut one, "until", self.admin.calendar())?.map(|until| (KeyHash(hash), until)));
-                }
-            }
+            let prefix: String = fields.text("shown")?.unwrap_or_default().chars().take(DISPLAY_CHARS_MAX).collect();
+            let earlier = read_earlier_secrets(self.admin, &mut fields)?;
             let row = self.row(fields);
             let found = known.get(&hash);
             let name = row.fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-            let has_removed_owner = self.names_removed(&row.fields, "user", ScopeKind::User)
-                || self.names_removed(&row.fields, "team", ScopeKind::Team);
+            let has_removed_owner = self.refers_to_removed(&row.fields, "user", ScopeKind::User)
+                || self.refers_to_removed(&row.fields, "team", ScopeKind::Team);
             if found.map_or(has_removed_owner, |key| key.disabled || has_removed_owner) {
-                self.steps.push(Step::skipped("key", at, name, "Its user or team was deleted from this gateway."));
+                self.steps.push(RowOutcome::skipped(
+                    "key",
+                    at,
+                    name,
+                    "Its user or team was deleted from this gateway.",
+                ));
                 continue;
             }
-            let mut step = Step { kind: "key", at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
+            let mut step =
+                RowOutcome { kind: "key", at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
             let place = self.steps.len();
             match self.key(&row, found).await {
                 _ if found.is_some_and(|key| key.revoked_at.is_some()) => {
@@ -391,8 +396,8 @@ impl Sync<'_> {
                         let id = found.map_or_else(new_id, |key| Ok(key.caller.key_id))?;
                         let source = row.origin.map(|origin| Source { origin, said: row.said });
                         let secret = found.is_none().then_some((hash, prefix));
-                        let key = TakenKey { id, secret, change, earlier, source };
-                        self.taken.push((place, Taken::Key(Box::new(key))));
+                        let key = ImportedKey { id, secret, change, earlier, source };
+                        self.taken.push((place, ImportEntry::Key(Box::new(key))));
                     }
                 }
                 Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
@@ -405,7 +410,7 @@ impl Sync<'_> {
         let met: HashSet<[u8; 16]> = known.values().map(|key| key.caller.key_id).collect();
         let missing = all_keys(self.admin).await?.into_iter();
         let missing =
-            missing.filter(|key| self.comes_from_there(key.source.as_ref()) && !met.contains(&key.caller.key_id));
+            missing.filter(|key| self.is_same_source(key.source.as_ref()) && !met.contains(&key.caller.key_id));
         Ok(missing.map(|key| value!({ "id": hex::encode(key.caller.key_id), "name": &*key.caller.key_name })).collect())
     }
 
@@ -419,7 +424,7 @@ impl Sync<'_> {
             differences(row, found.and_then(|key| key.source.as_ref()), &now, self.admin.calendar());
         let team = self.take_id(&mut left, "team", ScopeKind::Team);
         let user = self.take_id(&mut left, "user", ScopeKind::User);
-        let mut fields = Fields::of_object(left);
+        let mut fields = Fields::from_object(left);
         let name = fields.text("name")?;
         // The expiry time may already have passed.
         let ends_at = if fields.has("expires_at") {
@@ -427,8 +432,8 @@ impl Sync<'_> {
         } else {
             None
         };
-        let mut change = keys::change(self.admin, self.who, found, &mut fields).await?;
-        fields.done()?;
+        let mut change = keys::read_change(self.admin, self.who, found, &mut fields).await?;
+        fields.finish()?;
         (change.name, change.expires_at) = (name, ends_at.or(change.expires_at));
         change.team = team.map(Some).or(change.team);
         change.user = user.map(Some).or(change.user);
@@ -443,8 +448,21 @@ impl Sync<'_> {
     }
 }
 
+/// Reads the hashes of a rotated key's earlier secrets, each with its expiry time.
+fn read_earlier_secrets(admin: &Admin, fields: &mut Fields) -> Result<Vec<(KeyHash, u64)>, AdminError> {
+    let mut earlier = Vec::new();
+    for mut one in fields.objects("earlier")? {
+        let text = one.text("sha256")?.unwrap_or_default();
+        let mut hash = [0; 32];
+        if hex::decode_to_slice(text, &mut hash).is_ok() {
+            earlier.extend(instant(&mut one, "until", admin.calendar())?.map(|until| (KeyHash(hash), until)));
+        }
+    }
+    Ok(earlier)
+}
+
 /// Returns whether a row matched a user only by a name that the user's team lead or the user can choose.
-fn is_namesake(user: &Owner, email: &str) -> bool {
+fn is_name_only_match(user: &Owner, email: &str) -> bool {
     user.is_linked && !email.is_empty() && user.email.as_deref() != Some(email)
 }
 
@@ -470,12 +488,12 @@ fn differences(
         let asked = match (field.as_str(), value) {
             ("email", Value::String(email)) => email.to_lowercase().into(),
             ("expires_at", Value::String(_)) => {
-                let mut one = Fields::of_object([(field.clone(), value.clone())].into_iter().collect());
-                instant(&mut one, field, calendar).ok().flatten().map(moment).into()
+                let mut one = Fields::from_object([(field.clone(), value.clone())].into_iter().collect());
+                instant(&mut one, field, calendar).ok().flatten().map(rfc3339).into()
             }
             _ => value.clone(),
         };
-        if is_nothing(&was) && is_nothing(&asked) || was == asked {
+        if is_unset(&was) && is_unset(&asked) || was == asked {
             continue;
         }
         left.insert(field.clone(), value.clone());
@@ -484,7 +502,7 @@ fn differences(
     (left, changes)
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::Number(number) => number.as_u64() == Some(0),
@@ -497,8 +515,8 @@ fn is_nothing(value: &Value) -> bool {
 async fn all_owners(admin: &Admin, kind: ScopeKind) -> Result<Vec<Owner>, AdminError> {
     let mut all: Vec<Owner> = Vec::new();
     loop {
-        let page = admin.identity.owners(kind, ListPage::behind(all.last().map(|last| last.scope.id))).await?;
-        let is_last = page.len() < PAGE as usize;
+        let page = admin.identity.owners(kind, ListPage::starting_after(all.last().map(|last| last.scope.id))).await?;
+        let is_last = page.len() < PAGE_SIZE as usize;
         all.extend(page);
         if is_last {
             return Ok(all);
@@ -509,8 +527,11 @@ async fn all_owners(admin: &Admin, kind: ScopeKind) -> Result<Vec<Owner>, AdminE
 async fn all_keys(admin: &Admin) -> Result<Vec<Key>, AdminError> {
     let mut all: Vec<Key> = Vec::new();
     loop {
-        let page = admin.identity.list_keys(false, ListPage::behind(all.last().map(|last| last.caller.key_id))).await?;
-        let is_last = page.len() < PAGE as usize;
+        let page = admin
+            .identity
+            .list_keys(false, ListPage::starting_after(all.last().map(|last| last.caller.key_id)))
+            .await?;
+        let is_last = page.len() < PAGE_SIZE as usize;
         all.extend(page);
         if is_last {
             return Ok(all);

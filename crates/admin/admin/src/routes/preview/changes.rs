@@ -3,22 +3,22 @@
 
 use crate::error::AdminError;
 use crate::limits::tenant_cache::{Tenant, Tenants};
-use crate::limits::time_rule_views::kinds_of;
-use crate::reports::replays::{Scenario, Today};
+use crate::limits::time_rule_views::changed_kinds;
+use crate::reports::replays::{CurrentLimits, Scenario};
 use crate::routes::fields::Fields;
-use crate::routes::principal::Who;
+use crate::routes::principal::AdminPrincipal;
 use crate::routes::{Admin, keys, pools, quotas, time_rules};
 use ledger::model::{PoolLimits, TimedKind, TimedSubject};
 use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas, Tier};
 
-const KNOWN: &str = "You can only preview changes to the limits of models, keys, users, teams, quotas, profiles and \
+const UNSUPPORTED_MESSAGE: &str = "You can only preview changes to the limits of models, keys, users, teams, quotas, profiles and \
     schedules.";
 
 /// A scenario under construction.
 pub(super) struct Changes<'a> {
     pub(super) admin: &'a Admin,
-    pub(super) who: &'a Who,
-    pub(super) today: &'a Today,
+    pub(super) who: &'a AdminPrincipal,
+    pub(super) today: &'a CurrentLimits,
     pub(super) scenario: Scenario,
     /// The changed fields that a replay cannot simulate.
     pub(super) left_out: Vec<String>,
@@ -30,9 +30,9 @@ impl Changes<'_> {
         let mut text = |field| change.text(field)?.ok_or_else(|| AdminError::invalid(field, "is required"));
         let method = text("method")?.to_lowercase();
         let path = text("path")?;
-        let mut body = Fields::of_object(change.table("body")?.unwrap_or_default());
-        change.done()?;
-        body.whole("version", u64::MAX)?;
+        let mut body = Fields::from_object(change.table("body")?.unwrap_or_default());
+        change.finish()?;
+        body.unsigned("version", u64::MAX)?;
         let (list, name) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
         if self.who.team()?.is_some() && !["keys", "users", "teams", "quotas"].contains(&list) {
@@ -48,11 +48,11 @@ impl Changes<'_> {
             ("put", "profiles") => {
                 let limits = body.limits()?;
                 self.scenario.profiles.insert(name.into_owned(), limits);
-                self.note_sessions(&limits);
-                body.done()
+                self.ignore_session_limits(&limits);
+                body.finish()
             }
             ("put", "time-rules") => {
-                let rule = self.admin.time_rules.edited(&name, time_rules::edit(body)?).await?;
+                let rule = self.admin.time_rules.preview_edit(&name, time_rules::edit(body)?).await?;
                 self.scenario.rules.insert(rule.name.clone(), Some(rule));
                 Ok(())
             }
@@ -61,7 +61,7 @@ impl Changes<'_> {
                 Ok(())
             }
             ("delete", "time-rules") => Err(AdminError::not_found("schedule", &name)),
-            _ => Err(AdminError::invalid("changes", KNOWN)),
+            _ => Err(AdminError::invalid("changes", UNSUPPORTED_MESSAGE)),
         }
     }
 
@@ -73,10 +73,10 @@ impl Changes<'_> {
         }
         let mut limits = PoolLimits::default();
         if let Some(change) = body.map(pools::read).transpose()? {
-            limits = change.over(self.today.own_limits(&self.scenario, label).unwrap_or_default())?;
+            limits = change.apply_to(self.today.own_limits(&self.scenario, label).unwrap_or_default())?;
             let others = [("context", change.context.is_some()), ("degraded_mode", change.degraded_mode.is_some())];
             self.left_out.extend(others.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()));
-            self.keep(change.keep == Some(true), &TimedSubject::Pool(label.into()), kinds_of(&change));
+            self.pin_limits(change.keep == Some(true), &TimedSubject::Pool(label.into()), changed_kinds(&change));
         }
         self.scenario.pools.insert(label.into(), limits);
         Ok(())
@@ -86,7 +86,7 @@ impl Changes<'_> {
     /// per-model quota. Otherwise, it lists the models that a key can use.
     async fn tenant(&mut self, named: &str, mut body: Fields, is_of_quotas: bool) -> Result<(), AdminError> {
         let found = quotas::find(self.admin, named, None).await?;
-        self.who.sees(found.team)?;
+        self.who.require_view(found.team)?;
         let mut tenant = match self.scenario.tenants.remove(&found.scope) {
             Some(changed) => changed,
             None => {
@@ -108,9 +108,9 @@ impl Changes<'_> {
                 &mut tenant.groups.last_mut().expect("one was just added").1
             }
         };
-        *limits = change.over(*limits);
+        *limits = change.apply_to(*limits);
         limits.check()?;
-        let mut kinds: Vec<TimedKind> = change.by_time().into_iter().collect();
+        let mut kinds: Vec<TimedKind> = change.timed_kinds().into_iter().collect();
         if let Some(key) = &mut tenant.priority {
             let tier = keys::tier(&mut body)?;
             let own = keys::priority(&mut body, "priority")?;
@@ -120,22 +120,22 @@ impl Changes<'_> {
             key.ceiling =
                 keys::priority(&mut body, "priority_ceiling")?.map_or(key.ceiling.min(key.own), |ceiling| ceiling.0);
         }
-        self.keep(is_kept, &TimedSubject::Tenant(found.scope), kinds);
-        self.note_sessions(&change);
+        self.pin_limits(is_kept, &TimedSubject::Tenant(found.scope), kinds);
+        self.ignore_session_limits(&change);
         self.left_out
             .extend(body.into_members().into_iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| name));
         self.scenario.tenants.insert(found.scope, tenant);
         Ok(())
     }
 
-    fn keep(&mut self, is_kept: bool, of: &TimedSubject, kinds: Vec<TimedKind>) {
+    fn pin_limits(&mut self, is_kept: bool, of: &TimedSubject, kinds: Vec<TimedKind>) {
         self.scenario.kept.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (of.clone(), kind)));
     }
 
     /// Records changed session limits as ignored, because sessions are not replayed.
-    fn note_sessions(&mut self, change: &LimitsChange) {
-        let set = change.over(Limits::default());
-        let rows = LIMITS.iter().filter(|row| row.name.starts_with("session") && row.of(&set) > 0);
+    fn ignore_session_limits(&mut self, change: &LimitsChange) {
+        let set = change.apply_to(Limits::default());
+        let rows = LIMITS.iter().filter(|row| row.name.starts_with("session") && row.get(&set) > 0);
         self.left_out.extend(rows.map(|row| row.name.to_owned()));
     }
 }

@@ -1,7 +1,7 @@
 //! Compares the actual outcomes of each key's requests with the ledger's decisions under the current limits and under
 //! the changed limits.
 
-use crate::format::{listed, money, number, several, span};
+use crate::format::{join_list, money, number, several, span};
 use crate::reports::replays::Outcome;
 use replay::Tally;
 use serde_json::{Value, json};
@@ -12,27 +12,27 @@ use std::collections::BTreeMap;
 ///
 /// The tolerance for rejections is a percentage of a key's requests. The tolerance for the median wait is a percentage
 /// of that median. The slack values treat one or two requests, and one leader round, as noise.
-const REFUSED_PERCENT: u64 = 2;
-const REFUSED_SLACK: u64 = 2;
+const REJECTED_PERCENT: u64 = 2;
+const REJECTED_SLACK: u64 = 2;
 const WAIT_PERCENT: u64 = 10;
 const WAIT_SLACK_US: u64 = 50_000;
 
 /// The slack for a precise result. A figure is precise if its whole range is within the percentages above, or within
 /// this time.
-const CLOSE_SLACK_US: u64 = 20_000;
+const PRECISE_SLACK_US: u64 = 20_000;
 /// The percentiles of served requests between which the median wait may lie, because that many requests may be decided
 /// differently.
-const AROUND_MEDIAN: [u64; 2] = [50 - REFUSED_PERCENT, 50 + REFUSED_PERCENT];
+const MEDIAN_RANGE: [u64; 2] = [50 - REJECTED_PERCENT, 50 + REJECTED_PERCENT];
 /// The threshold for estimated responses. If fewer than one in this many is estimated, estimation errors cannot move a
 /// key's figures by as much as the tolerance.
-const GUESSED_OF: u64 = 10;
+const ESTIMATED_ONE_IN: u64 = 10;
 
 /// The maximum number of keys that a sentence lists.
-const NAMED: usize = 3;
+const LISTED_MAX: usize = 3;
 
 /// The actual and replayed outcomes for the requests of one key, or of all keys.
 #[derive(Clone, Debug, Default)]
-pub(in crate::routes) struct Compared {
+pub(in crate::routes) struct ReplayComparison {
     pub(in crate::routes) happened: Tally,
     pub(in crate::routes) today: Tally,
     pub(in crate::routes) changed: Tally,
@@ -45,12 +45,12 @@ pub(in crate::routes) struct Compared {
 
 /// Aggregates the streams by key, with the most affected key first. If `team` is given, only that team is included.
 /// `today` and `changed` are the tallies of the outcome's runs.
-pub(in crate::routes) fn by_key(
+pub(in crate::routes) fn group_by_key(
     outcome: &Outcome,
     [today, changed]: [&[Tally]; 2],
     team: Option<[u8; 16]>,
-) -> Vec<([u8; 16], Compared)> {
-    let mut keys: BTreeMap<[u8; 16], Compared> = BTreeMap::new();
+) -> Vec<([u8; 16], ReplayComparison)> {
+    let mut keys: BTreeMap<[u8; 16], ReplayComparison> = BTreeMap::new();
     let streams = outcome.recorded.streams.iter().enumerate();
     for (at, stream) in streams.filter(|(_, stream)| team.is_none() || stream.who.team == team) {
         let key = keys.entry(stream.who.key.unwrap_or_default()).or_default();
@@ -61,13 +61,13 @@ pub(in crate::routes) fn by_key(
     }
     let mut keys: Vec<_> =
         keys.into_iter().filter(|(_, key)| key.happened.requests + key.happened.tokens > 0).collect();
-    keys.sort_by_key(|(_, Compared { today, changed, .. })| {
+    keys.sort_by_key(|(_, ReplayComparison { today, changed, .. })| {
         Reverse((changed.refused.abs_diff(today.refused), changed.wait_us.abs_diff(today.wait_us), today.requests))
     });
     keys
 }
 
-impl Compared {
+impl ReplayComparison {
     pub(in crate::routes) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
         all.fold(Self::default(), |mut sum, one| {
             sum.happened.add(&one.happened);
@@ -84,27 +84,27 @@ impl Compared {
     /// Returns whether the replay under the current limits matches what happened.
     pub(in crate::routes) fn is_confirmed(&self) -> bool {
         let Self { happened, today, .. } = self;
-        let real_us = happened.wait_us_of(50);
-        let [least_us, most_us] = AROUND_MEDIAN.map(|at| today.wait_us_of(at));
+        let real_us = happened.wait_percentile_us(50);
+        let [least_us, most_us] = MEDIAN_RANGE.map(|at| today.wait_percentile_us(at));
         let slack_us = (real_us * WAIT_PERCENT / 100).max(WAIT_SLACK_US + self.step_us);
-        happened.refused.abs_diff(today.refused) <= self.refused_slack()
+        happened.refused.abs_diff(today.refused) <= self.rejection_slack()
             && real_us.abs_diff(real_us.clamp(least_us, most_us)) <= slack_us
     }
 
     /// Returns whether estimation errors could be visible under the changed limits. This is the case if enough requests
     /// have estimated responses or depend on how long permits are held.
-    pub(super) fn leans_on_guesses(&self) -> bool {
-        self.changed.guessed.max(self.changed.met_permits) * GUESSED_OF >= self.changed.requests.max(1)
+    pub(super) fn depends_on_estimates(&self) -> bool {
+        self.changed.guessed.max(self.changed.met_permits) * ESTIMATED_ONE_IN >= self.changed.requests.max(1)
     }
 
     /// Returns whether the rejections and the median wait under the changed limits are known as precisely as is
     /// required to confirm a replay.
-    pub(super) fn is_close(&self) -> bool {
+    pub(super) fn is_precise(&self) -> bool {
         let [refused, waits_us] = self.ranges();
-        let median_us = self.changed.wait_us_of(50);
-        let slack_us = (median_us * WAIT_PERCENT / 100).max(CLOSE_SLACK_US + self.step_us);
-        (self.at_extremes.is_some() || !self.leans_on_guesses())
-            && refused.iter().all(|end| end.abs_diff(self.changed.refused) <= self.refused_slack())
+        let median_us = self.changed.wait_percentile_us(50);
+        let slack_us = (median_us * WAIT_PERCENT / 100).max(PRECISE_SLACK_US + self.step_us);
+        (self.at_extremes.is_some() || !self.depends_on_estimates())
+            && refused.iter().all(|end| end.abs_diff(self.changed.refused) <= self.rejection_slack())
             && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
     }
 
@@ -115,34 +115,34 @@ impl Compared {
         };
         [
             ends([self.changed.refused; 2], |tally| tally.refused),
-            ends(AROUND_MEDIAN.map(|at| self.changed.wait_us_of(at)), |tally| tally.wait_us_of(50)),
+            ends(MEDIAN_RANGE.map(|at| self.changed.wait_percentile_us(at)), |tally| tally.wait_percentile_us(50)),
         ]
     }
 
-    fn refused_slack(&self) -> u64 {
-        (self.happened.requests * REFUSED_PERCENT / 100).max(REFUSED_SLACK)
+    fn rejection_slack(&self) -> u64 {
+        (self.happened.requests * REJECTED_PERCENT / 100).max(REJECTED_SLACK)
     }
 
-    pub(super) fn more_refused(&self) -> u64 {
+    pub(super) fn newly_rejected(&self) -> u64 {
         self.changed.refused.saturating_sub(self.today.refused)
     }
 
-    pub(super) fn served_after_all(&self) -> u64 {
+    pub(super) fn newly_served(&self) -> u64 {
         self.today.refused.saturating_sub(self.changed.refused)
     }
 
-    pub(super) fn shown(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let shown = |tally: &Tally| {
             json!({
-                "refused": tally.refused, "waited": tally.waited, "wait_median_ms": tally.wait_us_of(50) / 1_000,
-                "wait_p95_ms": tally.wait_us_of(95) / 1_000, "wait_total_ms": tally.wait_us / 1_000, "tokens": tally.tokens,
+                "refused": tally.refused, "waited": tally.waited, "wait_median_ms": tally.wait_percentile_us(50) / 1_000,
+                "wait_p95_ms": tally.wait_percentile_us(95) / 1_000, "wait_total_ms": tally.wait_us / 1_000, "tokens": tally.tokens,
                 "cost_nano_usd": tally.cost_nano_usd,
             })
         };
         let [refused, waits_us] = self.ranges();
         json!({
-            "range": { "refused": refused, "wait_median_ms": waits_us.map(|us| us / 1_000) }, "is_close": self.is_close(),
-            "requests": self.happened.requests, "more_refused": self.more_refused(), "served_after_all": self.served_after_all(),
+            "range": { "refused": refused, "wait_median_ms": waits_us.map(|us| us / 1_000) }, "is_close": self.is_precise(),
+            "requests": self.happened.requests, "more_refused": self.newly_rejected(), "served_after_all": self.newly_served(),
             "happened": shown(&self.happened), "today": shown(&self.today), "changed": shown(&self.changed),
             "is_confirmed": self.is_confirmed(),
         })
@@ -150,21 +150,22 @@ impl Compared {
 }
 
 /// Summarizes the effect of the change in a few sentences. `keys` contains each key's name and outcomes.
-pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
+pub(super) fn summary(all: &ReplayComparison, keys: &[(String, &ReplayComparison)]) -> String {
     if all.happened.requests == 0 {
         return "No requests were recorded in this period, so there is nothing to preview.".to_owned();
     }
-    let part = |count: fn(&Compared) -> u64, verb: &str| {
+    let part = |count: fn(&ReplayComparison) -> u64, verb: &str| {
         let some: Vec<_> = keys.iter().filter(|(_, key)| count(key) > 0).collect();
         let names: Vec<String> =
             some.iter().map(|(name, key)| format!("{} from key \"{name}\"", number(count(key)))).collect();
         let sum: u64 = some.iter().map(|(_, key)| count(key)).sum();
-        (sum > 0).then(|| format!("{verb} {} ({})", several(sum, "more request"), listed(&names, NAMED)))
+        (sum > 0).then(|| format!("{verb} {} ({})", several(sum, "more request"), join_list(&names, LISTED_MAX)))
     };
-    let parts: Vec<String> = [part(Compared::more_refused, "rejected"), part(Compared::served_after_all, "served")]
-        .into_iter()
-        .flatten()
-        .collect();
+    let parts: Vec<String> =
+        [part(ReplayComparison::newly_rejected, "rejected"), part(ReplayComparison::newly_served, "served")]
+            .into_iter()
+            .flatten()
+            .collect();
     let done = if parts.is_empty() {
         "rejected the same number as the current limits".to_owned()
     } else {
@@ -172,11 +173,11 @@ pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
     };
     let first =
         format!("Out of {}, this change would have {done}.", several(all.happened.requests, "recorded request"));
-    let Compared { today, changed, .. } = all;
+    let ReplayComparison { today, changed, .. } = all;
     let longer = keys.iter().max_by_key(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us));
     let waits = match longer.filter(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us) > WAIT_SLACK_US) {
         None => "Queue times would not change.".to_owned(),
-        Some((name, key)) if key.changed.wait_us_of(50) == key.today.wait_us_of(50) => format!(
+        Some((name, key)) if key.changed.wait_percentile_us(50) == key.today.wait_percentile_us(50) => format!(
             "Total queue time would have been {} instead of {}. Key \"{name}\" is affected most, mainly in its \
              slowest requests.",
             span(changed.wait_us),
@@ -187,8 +188,8 @@ pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
              of {} instead of {}.",
             span(changed.wait_us),
             span(today.wait_us),
-            span(key.changed.wait_us_of(50)),
-            span(key.today.wait_us_of(50))
+            span(key.changed.wait_percentile_us(50)),
+            span(key.today.wait_percentile_us(50))
         ),
     };
     let cost = match (changed.cost_nano_usd, today.cost_nano_usd) {
@@ -212,25 +213,25 @@ mod tests {
     /// Builds a tally with `refused` rejections and, for each `(count, ms)` pair, `count` requests that wait that long.
     fn tally(refused: u64, waits: &[(u64, u64)]) -> Tally {
         let mut tally = Tally::default();
-        (0..refused).for_each(|_| tally.refuse());
-        waits.iter().for_each(|(count, ms)| (0..*count).for_each(|_| tally.serve(ms * 1_024)));
+        (0..refused).for_each(|_| tally.count_rejected());
+        waits.iter().for_each(|(count, ms)| (0..*count).for_each(|_| tally.count_served(ms * 1_024)));
         tally
     }
 
-    fn compared(changed: Tally) -> Compared {
-        Compared { happened: tally(0, &[(1_000, 0)]), changed, ..Compared::default() }
+    fn compared(changed: Tally) -> ReplayComparison {
+        ReplayComparison { happened: tally(0, &[(1_000, 0)]), changed, ..ReplayComparison::default() }
     }
 
     #[test]
     fn a_median_between_short_and_long_waits_is_a_range() {
-        assert!(compared(tally(0, &[(400, 0), (600, 4_096)])).is_close());
-        let shown = compared(tally(0, &[(490, 0), (510, 4_096)])).shown();
+        assert!(compared(tally(0, &[(400, 0), (600, 4_096)])).is_precise());
+        let shown = compared(tally(0, &[(490, 0), (510, 4_096)])).to_json();
         assert_eq!((&shown["is_close"], &shown["range"]["wait_median_ms"]), (&json!(false), &json!([0, 4_194])));
         let happened = tally(0, &[(510, 0), (490, 4_096)]);
-        let replayed = |short| Compared {
+        let replayed = |short| ReplayComparison {
             happened: happened.clone(),
             today: tally(0, &[(short, 0), (1_000 - short, 4_096)]),
-            ..Compared::default()
+            ..ReplayComparison::default()
         };
         assert!(replayed(490).is_confirmed() && !replayed(450).is_confirmed());
     }
@@ -242,7 +243,8 @@ mod tests {
         changed.guessed = 300;
         let between = |ends: Option<[u64; 2]>| {
             let shown =
-                Compared { at_extremes: ends.map(|ends| ends.map(refusing)), ..compared(changed.clone()) }.shown();
+                ReplayComparison { at_extremes: ends.map(|ends| ends.map(refusing)), ..compared(changed.clone()) }
+                    .to_json();
             json!([shown["is_close"], shown["range"]["refused"]])
         };
         assert_eq!(between(Some([80, 120])), json!([true, [80, 120]]));

@@ -88,7 +88,7 @@ async fn each_role_has_exactly_its_permissions() {
 /// Returns a route's path with its parameters replaced by the names of objects that the tests create.
 fn filled(path: &str) -> String {
     let path = path.replace("{*model}", "m").replace("{scope}", "key:key").replace(['{', '}'], "");
-    format!("{}{path}", crate::routes::route::ROOT)
+    format!("{}{path}", crate::routes::route::ADMIN_PREFIX)
 }
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn every_route_requires_its_declared_role() {
         let path = filled(route.path);
         for (key, role) in &keys {
             let answer = ask(&fixture, key, &method, &path, &[], json!({})).await;
-            let may = role.is_some_and(|role| route.may().contains(&role));
+            let may = role.is_some_and(|role| route.allowed_roles().contains(&role));
             assert_eq!(answer.status == 403, !may, "{role:?}: {method} {path}: {} {}", answer.status, answer.body);
             assert_ne!(answer.status, 401, "{method} {path}");
         }
@@ -274,7 +274,8 @@ async fn every_change_is_audited_once_with_its_actor() {
         let events = async || root(&fixture, "GET", "/audit", Value::Null).await.body["events"].take();
         let before = events().await.as_array().unwrap().len();
         let method = route.split(' ').next().unwrap().to_uppercase();
-        let done = ask(&fixture, &admin, &method, &format!("{}{path}", crate::routes::route::ROOT), &[], body).await;
+        let done =
+            ask(&fixture, &admin, &method, &format!("{}{path}", crate::routes::route::ADMIN_PREFIX), &[], body).await;
         assert!(done.status < 300, "{route}: {}", done.body);
         let events = events().await;
         assert_eq!(events.as_array().unwrap().len(), before + 1, "{route}");
@@ -344,7 +345,7 @@ async fn the_openapi_document_lists_every_route_and_field() {
     assert_eq!(document, openapi::document());
     let mut operations = 0;
     for route in route_table::routes() {
-        let shown = format!("{}{}", crate::routes::route::ROOT, route.path.replace("{*", "{"));
+        let shown = format!("{}{}", crate::routes::route::ADMIN_PREFIX, route.path.replace("{*", "{"));
         let operation = &document["paths"][&shown][route.method];
         assert_eq!(operation["summary"], route.summary);
         operations += 1;

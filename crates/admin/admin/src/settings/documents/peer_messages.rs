@@ -1,12 +1,12 @@
 //! Peer messages about documents. Each document is sent under a name that contains its hash.
 
 use super::Kind;
-use super::store::{Hash, Held, Written};
+use super::store::{Hash, StoredDocuments, VersionedDocument};
 use raft::{KnownSetting, Setting, SettingsMessage, Version};
 
 /// The status of a document on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NodeStanding {
+pub(crate) struct NodeSyncStatus {
     /// The node's ID.
     pub id: u64,
     /// Whether the node has applied the document.
@@ -18,30 +18,30 @@ pub(crate) struct NodeStanding {
 }
 
 /// A peer's ID with its response, or with the reason why there was no response.
-pub(super) type Answer = (u64, Result<SettingsMessage, String>);
+pub(super) type PeerResponse = (u64, Result<SettingsMessage, String>);
 
 pub(super) fn name(prefix: &str, hash: &Hash) -> String {
     format!("{prefix}{}", hex::encode(hash))
 }
 
 /// Returns whether a message is about documents of type `K`.
-pub(crate) fn is_of<K: Kind>(message: &SettingsMessage) -> bool {
+pub(crate) fn is_for_kind<K: Kind>(message: &SettingsMessage) -> bool {
     let mut names = message.given.iter().map(|given| &given.name).chain(message.known.iter().map(|known| &known.name));
     names.any(|name| name.starts_with(K::PREFIX))
 }
 
-pub(super) fn setting(prefix: &str, hash: &Hash, written: &Written) -> Setting {
+pub(super) fn setting(prefix: &str, hash: &Hash, written: &VersionedDocument) -> Setting {
     Setting { name: name(prefix, hash), version: written.version, body: written.body.clone().into_bytes() }
 }
 
 /// Builds the request for a document that this node lacks.
-pub(super) fn wanted(prefix: &str, hash: &Hash) -> KnownSetting {
+pub(super) fn fetch_request(prefix: &str, hash: &Hash) -> KnownSetting {
     KnownSetting { name: name(prefix, hash), version: Version::default(), is_overruled: true }
 }
 
 /// Lists all documents that a node has. Documents that are not in effect are marked as overruled.
-pub(super) fn known(prefix: &str, held: &Held) -> Vec<KnownSetting> {
-    let known = |(hash, written): (&Hash, &Written)| KnownSetting {
+pub(super) fn inventory(prefix: &str, held: &StoredDocuments) -> Vec<KnownSetting> {
+    let known = |(hash, written): (&Hash, &VersionedDocument)| KnownSetting {
         name: name(prefix, hash),
         version: written.version,
         is_overruled: held.in_force != Some(*hash),
@@ -50,7 +50,7 @@ pub(super) fn known(prefix: &str, held: &Held) -> Vec<KnownSetting> {
 }
 
 /// Returns the documents that a peer requested.
-pub(super) fn given(prefix: &str, held: &Held, asked: &[KnownSetting]) -> Vec<Setting> {
+pub(super) fn requested_documents(prefix: &str, held: &StoredDocuments, asked: &[KnownSetting]) -> Vec<Setting> {
     let all = held.documents.iter().map(|(hash, written)| setting(prefix, hash, written));
     let is_asked =
         |setting: &Setting| asked.iter().any(|asked| asked.name == setting.name && asked.version < setting.version);
@@ -58,26 +58,30 @@ pub(super) fn given(prefix: &str, held: &Held, asked: &[KnownSetting]) -> Vec<Se
 }
 
 /// Parses and validates a document received from a peer.
-pub(super) fn read<K: Kind>(setting: Setting) -> Result<Written, String> {
-    let damaged = || format!("the {} were corrupted in transit", K::WHAT);
-    let written = Written { version: setting.version, body: String::from_utf8(setting.body).map_err(|_| damaged())? };
+pub(super) fn read<K: Kind>(setting: Setting) -> Result<VersionedDocument, String> {
+    let damaged = || format!("the {} were corrupted in transit", K::DESCRIPTION);
+    let written =
+        VersionedDocument { version: setting.version, body: String::from_utf8(setting.body).map_err(|_| damaged())? };
     if name(K::PREFIX, &written.hash()) != setting.name {
         return Err(damaged());
     }
-    let is_known = K::is_known(&written.body);
+    let is_known = K::is_supported(&written.body);
     is_known.then_some(written).ok_or_else(|| {
-        format!("this node must be upgraded, because the {} use features that its version does not support", K::WHAT)
+        format!(
+            "this node must be upgraded, because the {} use features that its version does not support",
+            K::DESCRIPTION
+        )
     })
 }
 
 /// Returns whether a node's response shows that it has a document on disk.
-pub(super) fn has(prefix: &str, answer: &Result<SettingsMessage, String>, hash: &Hash) -> bool {
+pub(super) fn has_document(prefix: &str, answer: &Result<SettingsMessage, String>, hash: &Hash) -> bool {
     let name = name(prefix, hash);
     answer.as_ref().is_ok_and(|answer| answer.known.iter().any(|known| known.name == name))
 }
 
 /// Derives the status of a document on a node from the node's response.
-pub(super) fn standing(prefix: &str, (id, answer): &Answer, hash: &Hash) -> NodeStanding {
+pub(super) fn sync_status(prefix: &str, (id, answer): &PeerResponse, hash: &Hash) -> NodeSyncStatus {
     let name = name(prefix, hash);
     let why = match answer {
         Err(why) => Some(why.clone()),
@@ -87,7 +91,7 @@ pub(super) fn standing(prefix: &str, (id, answer): &Answer, hash: &Hash) -> Node
             Some(_) => None,
         },
     };
-    NodeStanding { id: *id, has_it: why.is_none(), answers: answer.is_ok(), why }
+    NodeSyncStatus { id: *id, has_it: why.is_none(), answers: answer.is_ok(), why }
 }
 
 #[cfg(test)]
@@ -100,21 +104,24 @@ mod tests {
     #[test]
     fn a_node_serves_requested_documents_and_corrupt_rules_are_rejected() {
         let body = crate::settings::rule_documents::tests::document(3);
-        let written = Written { version: Version { number: 3, node: 2 }, body };
+        let written = VersionedDocument { version: Version { number: 3, node: 2 }, body };
         let hash = written.hash();
-        let held = Held { in_force: Some(hash), documents: [(hash, written.clone())].into() };
-        let asked = [wanted(PREFIX, &hash)];
-        let message = SettingsMessage { given: given(PREFIX, &held, &asked), known: known(PREFIX, &held) };
-        assert!(is_of::<Rules>(&message) && !is_of::<Rules>(&SettingsMessage::default()));
-        assert_eq!(given(PREFIX, &held, &[wanted(PREFIX, &[0; 32])]), []);
-        assert_eq!(given(PREFIX, &held, &known(PREFIX, &held)), []);
+        let held = StoredDocuments { in_force: Some(hash), documents: [(hash, written.clone())].into() };
+        let asked = [fetch_request(PREFIX, &hash)];
+        let message =
+            SettingsMessage { given: requested_documents(PREFIX, &held, &asked), known: inventory(PREFIX, &held) };
+        assert!(is_for_kind::<Rules>(&message) && !is_for_kind::<Rules>(&SettingsMessage::default()));
+        assert_eq!(requested_documents(PREFIX, &held, &[fetch_request(PREFIX, &[0; 32])]), []);
+        assert_eq!(requested_documents(PREFIX, &held, &inventory(PREFIX, &held)), []);
         assert_eq!(read::<Rules>(message.given[0].clone()), Ok(written));
         let damaged = Setting { body: b"{}".to_vec(), ..message.given[0].clone() };
         assert_eq!(read::<Rules>(damaged).unwrap_err(), "the guardrail settings were corrupted in transit");
-        assert!(standing(PREFIX, &(1, Ok(message.clone())), &hash).has_it && has(PREFIX, &Ok(message), &hash));
-        let known = known(PREFIX, &Held { in_force: None, ..held });
+        assert!(
+            sync_status(PREFIX, &(1, Ok(message.clone())), &hash).has_it && has_document(PREFIX, &Ok(message), &hash)
+        );
+        let known = inventory(PREFIX, &StoredDocuments { in_force: None, ..held });
         let waits = SettingsMessage { known, ..SettingsMessage::default() };
-        let shown = standing(PREFIX, &(1, Ok(waits)), &hash);
+        let shown = sync_status(PREFIX, &(1, Ok(waits)), &hash);
         assert_eq!(
             (shown.has_it, shown.why.as_deref()),
             (false, Some("the node has not applied the latest settings yet"))

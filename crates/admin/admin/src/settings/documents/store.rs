@@ -15,25 +15,25 @@ use store::private_file;
 const VERSION: u32 = 1;
 
 /// The maximum number of pending changes that await the ledger's decision. Only one of them can take effect.
-const WAITING_MAX: usize = 16;
+const PENDING_MAX: usize = 16;
 
 /// The SHA-256 hash that identifies a document.
 pub(super) type Hash = [u8; 32];
 
 /// A versioned document in the form that nodes exchange. The `Debug` output omits the body.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Written {
+pub(crate) struct VersionedDocument {
     pub(crate) version: Version,
     pub(crate) body: String,
 }
 
-impl fmt::Debug for Written {
+impl fmt::Debug for VersionedDocument {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Written").field("version", &self.version).finish_non_exhaustive()
     }
 }
 
-impl Written {
+impl VersionedDocument {
     pub(super) fn hash(&self) -> Hash {
         Sha256::digest(&self.body).into()
     }
@@ -62,25 +62,25 @@ struct Row {
 #[derive(Debug)]
 pub(super) struct Store {
     path: PathBuf,
-    held: Held,
+    held: StoredDocuments,
 }
 
 /// The documents that a node has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct StoredDocuments {
     pub(super) in_force: Option<Hash>,
-    pub(super) documents: BTreeMap<Hash, Written>,
+    pub(super) documents: BTreeMap<Hash, VersionedDocument>,
 }
 
-impl Held {
+impl StoredDocuments {
     /// Returns the document in effect on this node.
-    pub(super) fn present(&self) -> Option<&Written> {
+    pub(super) fn active(&self) -> Option<&VersionedDocument> {
         self.documents.get(&self.in_force?)
     }
 
     /// Drops the documents that can no longer take effect. The next document in the ledger always has a higher number.
     fn drop_earlier(&mut self) {
-        let number = self.present().map_or(0, |present| present.version.number);
+        let number = self.active().map_or(0, |present| present.version.number);
         let in_force = self.in_force;
         self.documents.retain(|hash, written| Some(*hash) == in_force || written.version.number > number);
     }
@@ -88,7 +88,7 @@ impl Held {
     /// Drops the oldest pending changes in excess of `WAITING_MAX`.
     fn drop_surplus(&mut self) {
         let in_force = self.in_force;
-        while self.documents.len() > WAITING_MAX + 1 {
+        while self.documents.len() > PENDING_MAX + 1 {
             let waiting = self.documents.iter().filter(|(hash, _)| Some(**hash) != in_force);
             let Some(oldest) = waiting.min_by_key(|(_, written)| written.version).map(|(hash, _)| *hash) else {
                 return;
@@ -105,17 +105,17 @@ impl Store {
         let held = read(&path).unwrap_or_else(|cause| {
             tracing::error!(file = %path.display(), %cause, "failed to read the {what}; until this node receives them \
                 from another node, {without}");
-            Held::default()
+            StoredDocuments::default()
         });
         Self { path, held }
     }
 
-    pub(super) fn held(&self) -> &Held {
+    pub(super) fn documents(&self) -> &StoredDocuments {
         &self.held
     }
 
     /// Adds a document, writing to disk first.
-    pub(super) fn add(&mut self, written: Written) -> io::Result<()> {
+    pub(super) fn add(&mut self, written: VersionedDocument) -> io::Result<()> {
         self.change(|held| {
             held.documents.insert(written.hash(), written);
             held.drop_surplus();
@@ -123,7 +123,7 @@ impl Store {
     }
 
     /// Removes the document of a failed change.
-    pub(super) fn forget(&mut self, hash: &Hash) -> io::Result<()> {
+    pub(super) fn remove(&mut self, hash: &Hash) -> io::Result<()> {
         if self.held.in_force == Some(*hash) {
             return Ok(());
         }
@@ -131,14 +131,14 @@ impl Store {
     }
 
     /// Records the document in effect and drops earlier documents.
-    pub(super) fn put_in_force(&mut self, hash: Hash) -> io::Result<()> {
+    pub(super) fn activate(&mut self, hash: Hash) -> io::Result<()> {
         self.change(|held| {
             held.in_force = Some(hash);
             held.drop_earlier();
         })
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Held)) -> io::Result<()> {
+    fn change(&mut self, change: impl FnOnce(&mut StoredDocuments)) -> io::Result<()> {
         let mut held = self.held.clone();
         change(&mut held);
         if held != self.held {
@@ -149,8 +149,8 @@ impl Store {
     }
 }
 
-fn read(path: &Path) -> Result<Held, String> {
-    let Some(stored) = private_file::read::<DocumentFile>(path)? else { return Ok(Held::default()) };
+fn read(path: &Path) -> Result<StoredDocuments, String> {
+    let Some(stored) = private_file::read::<DocumentFile>(path)? else { return Ok(StoredDocuments::default()) };
     if stored.version != VERSION {
         return Err(format!(
             "the file has format version {}, but this release only supports version {VERSION}",
@@ -158,15 +158,15 @@ fn read(path: &Path) -> Result<Held, String> {
         ));
     }
     let documents = stored.documents.into_iter().map(|Row { number, node, body }| {
-        let written = Written { version: Version { number, node }, body };
+        let written = VersionedDocument { version: Version { number, node }, body };
         (written.hash(), written)
     });
     let in_force = stored.in_force.and_then(|text| hex::decode(text).ok()?.try_into().ok());
-    Ok(Held { in_force, documents: documents.collect() })
+    Ok(StoredDocuments { in_force, documents: documents.collect() })
 }
 
-fn write(path: &Path, held: &Held) -> io::Result<()> {
-    let row = |written: &Written| {
+fn write(path: &Path, held: &StoredDocuments) -> io::Result<()> {
+    let row = |written: &VersionedDocument| {
         let Version { number, node } = written.version;
         Row { number, node, body: written.body.clone() }
     };
@@ -184,8 +184,11 @@ mod tests {
         Store::open(path, "rules", "nothing is served")
     }
 
-    fn written(number: u64, node: u64) -> Written {
-        Written { version: Version { number, node }, body: format!("{{\"secret\":{number},\"node\":{node}}}") }
+    fn written(number: u64, node: u64) -> VersionedDocument {
+        VersionedDocument {
+            version: Version { number, node },
+            body: format!("{{\"secret\":{number},\"node\":{node}}}"),
+        }
     }
 
     #[test]
@@ -196,19 +199,19 @@ mod tests {
         let first = written(1, 1);
         let second = written(2, 1);
         store.add(first.clone()).unwrap();
-        store.put_in_force(first.hash()).unwrap();
+        store.activate(first.hash()).unwrap();
         store.add(second.clone()).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let again = open(path.clone());
-        assert_eq!(again.held(), store.held());
-        assert_eq!(again.held().present(), Some(&first));
-        assert_eq!(again.held().documents.len(), 2);
+        assert_eq!(again.documents(), store.documents());
+        assert_eq!(again.documents().active(), Some(&first));
+        assert_eq!(again.documents().documents.len(), 2);
         assert!(!format!("{store:?}").contains("secret"), "{store:?}");
 
         // A document that was modified on disk no longer matches the ledger's hash.
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::write(&path, text.replacen("secret\\\":1", "secret\\\":2", 1)).unwrap();
-        assert_eq!(open(path).held().present(), None);
+        assert_eq!(open(path).documents().active(), None);
     }
 
     #[test]
@@ -217,14 +220,14 @@ mod tests {
         let mut store = open(dir.path().join("firewall.json"));
         let all = [written(1, 1), written(2, 1), written(2, 2), written(3, 3)];
         all.iter().for_each(|written| store.add(written.clone()).unwrap());
-        store.put_in_force(all[2].hash()).unwrap();
-        let left: Vec<_> = store.held().documents.values().map(|written| written.version).collect();
+        store.activate(all[2].hash()).unwrap();
+        let left: Vec<_> = store.documents().documents.values().map(|written| written.version).collect();
         assert_eq!(left.len(), 2, "{left:?}");
         assert!(left.contains(&all[2].version) && left.contains(&all[3].version), "{left:?}");
-        store.forget(&all[3].hash()).unwrap();
-        store.forget(&all[2].hash()).unwrap();
-        assert_eq!(store.held().present(), Some(&all[2]), "what holds is not dropped");
-        assert_eq!(store.held().documents.len(), 1);
+        store.remove(&all[3].hash()).unwrap();
+        store.remove(&all[2].hash()).unwrap();
+        assert_eq!(store.documents().active(), Some(&all[2]), "what holds is not dropped");
+        assert_eq!(store.documents().documents.len(), 1);
     }
 
     #[test]
@@ -233,12 +236,12 @@ mod tests {
         let mut store = open(dir.path().join("firewall.json"));
         let first = written(1, 1);
         store.add(first.clone()).unwrap();
-        store.put_in_force(first.hash()).unwrap();
+        store.activate(first.hash()).unwrap();
         for node in 1..40 {
             store.add(written(2, node)).unwrap();
         }
-        assert_eq!(store.held().documents.len(), WAITING_MAX + 1);
-        assert!(store.held().documents.contains_key(&written(2, 39).hash()));
-        assert_eq!(store.held().present(), Some(&first));
+        assert_eq!(store.documents().documents.len(), PENDING_MAX + 1);
+        assert!(store.documents().documents.contains_key(&written(2, 39).hash()));
+        assert_eq!(store.documents().active(), Some(&first));
     }
 }

@@ -6,7 +6,7 @@ use crate::model::{
     BucketLimit, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
 };
 use crate::rules::Rules;
-use crate::schedules::rig::{REQUEST_US_MAX, Rig, request_of, tokens};
+use crate::schedules::rig::{REQUEST_US_MAX, Rig, tenant_request, token_limits};
 use crate::time::{LEASE_US, Stamp};
 
 const COST: u64 = 100;
@@ -17,14 +17,15 @@ fn plenty(burst: u64) -> BucketLimit {
 }
 
 fn nodes(count: usize) -> Rig {
-    let limits = PoolLimits { requests: Some(plenty(10_000)), concurrent: Some(500), ..tokens(plenty(1_000_000)) };
+    let limits =
+        PoolLimits { requests: Some(plenty(10_000)), concurrent: Some(500), ..token_limits(plenty(1_000_000)) };
     Rig::new(count, Rules::ALL, limits)
 }
 
 fn limits(kind: ScopeKind, concurrent: u64) -> TenantLimits {
     let quotas = Quotas::default()
         .with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(1_000_000_000)))
-        .with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(10_000_000_000)));
+        .with(QuotaWindow::Month.budget(), Some(QuotaLimit::hard(10_000_000_000)));
     let scope = Scope { kind, id: [7; 16] };
     let requests = Some(plenty(2_000));
     let tokens = Some(plenty(1_000_000));
@@ -32,7 +33,7 @@ fn limits(kind: ScopeKind, concurrent: u64) -> TenantLimits {
 }
 
 fn request(tenants: &[TenantLimits]) -> Request {
-    let request = request_of(5, COST, None, tenants);
+    let request = tenant_request(5, COST, None, tenants);
     Request { spend: Spend { cost_nano_usd: COST * PRICE, ..request.spend }, ..request }
 }
 
@@ -47,7 +48,7 @@ fn begin(rig: &mut Rig, node: usize, request: &Request) -> (Option<Ticket>, bool
         return (Some(ticket), true);
     }
     rig.exchange_all();
-    (rig.granted(node).pop(), false)
+    (rig.take_granted(node).pop(), false)
 }
 
 #[test]
@@ -149,13 +150,13 @@ fn a_small_concurrency_limit_is_exact_across_nodes() {
 #[test]
 fn permits_of_an_unresponsive_node_are_released_after_the_longest_request() {
     let mut rig = nodes(3);
-    rig.lead(2);
+    rig.make_leader(2);
     let request = request(&[limits(ScopeKind::Key, 8)]);
     for _ in 0..50 {
         let (ticket, _) = begin(&mut rig, 0, &request);
         rig.holder(0).settle(ticket.unwrap(), used());
     }
-    rig.cut_off(0);
+    rig.disconnect(0);
     let free = |rig: &mut Rig| {
         let running: Vec<Ticket> = (0..9).filter_map(|_| begin(rig, 1, &request).0).collect();
         let count = running.len();
@@ -171,8 +172,8 @@ fn permits_of_an_unresponsive_node_are_released_after_the_longest_request() {
 #[test]
 fn at_older_cluster_levels_slices_hold_tokens_and_use_the_old_report_format() {
     let limits = TenantLimits { requests: None, tokens: None, concurrent: None, ..limits(ScopeKind::Key, 1) };
-    let tokens_only = limits.quotas.with(QuotaWindow::Month.money(), None);
-    let mut rig = Rig::of_earlier_level(3, PoolLimits { requests: Some(plenty(10_000)), ..PoolLimits::default() });
+    let tokens_only = limits.quotas.with(QuotaWindow::Month.budget(), None);
+    let mut rig = Rig::with_earlier_level(3, PoolLimits { requests: Some(plenty(10_000)), ..PoolLimits::default() });
     for (quotas, has_slices) in [(tokens_only, true), (limits.quotas, false)] {
         let request = request(&[TenantLimits { quotas, version: 1 + u64::from(!has_slices), ..limits }]);
         let from = rig.log.len();
@@ -186,10 +187,10 @@ fn at_older_cluster_levels_slices_hold_tokens_and_use_the_old_report_format() {
         let ops = rig.log[from..].iter().flat_map(|(_, entry)| &entry.ops);
         for op in ops {
             match op {
-                Op::Lend { amounts, .. } => assert!(amounts.is_of_tokens()),
+                Op::Lend { amounts, .. } => assert!(amounts.is_tokens_only()),
                 Op::Contact { report, .. } => {
                     assert!(report.ends.iter().all(|end| end.requests == 0));
-                    assert!(report.lowered.iter().all(|slice| slice.amounts.is_of_tokens() && slice.overrun == 0));
+                    assert!(report.lowered.iter().all(|slice| slice.amounts.is_tokens_only() && slice.overrun == 0));
                 }
                 _ => {}
             }

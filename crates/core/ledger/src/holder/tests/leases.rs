@@ -3,15 +3,15 @@
 use crate::holder::Decision;
 use crate::model::{BucketLimit, PoolLimits, Rate};
 use crate::rules::Rules;
-use crate::schedules::rig::{POOL, Rig, request, tokens};
-use crate::time::{LEASE_US, RENEW_US, SEND_WITHIN_US};
+use crate::schedules::rig::{POOL, Rig, request, token_limits};
+use crate::time::{LEASE_US, RENEW_US, SEND_TIMEOUT_US};
 
 const BURST: u64 = 8_000;
 const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 4_000, per_us: 1_000_000 }, burst: BURST };
 
 fn with_slice() -> Rig {
-    let mut rig = Rig::new(2, Rules::ALL, tokens(LIMIT));
-    rig.lead(1);
+    let mut rig = Rig::new(2, Rules::ALL, token_limits(LIMIT));
+    rig.make_leader(1);
     rig.take_slice(0, BURST);
     rig
 }
@@ -23,18 +23,18 @@ fn is_admitted(rig: &mut Rig, tokens: u64) -> bool {
 #[test]
 fn a_node_admits_from_its_slice_until_the_lease_ends_by_its_own_clock() {
     let mut rig = with_slice();
-    let left_us = rig.holder(0).lease_until().0 - rig.boot(0).0;
+    let left_us = rig.holder(0).lease_until().0 - rig.boot_time(0).0;
     assert!((LEASE_US - 20_000..LEASE_US).contains(&left_us));
-    rig.pass(left_us - 1);
+    rig.advance_time(left_us - 1);
     assert!(is_admitted(&mut rig, 100));
-    rig.pass(1);
+    rig.advance_time(1);
     assert!(!is_admitted(&mut rig, 100));
 }
 
 #[test]
 fn an_unlimited_pool_also_needs_a_lease_and_usage_alone_renews_it() {
     let mut rig = Rig::new(3, Rules::ALL, PoolLimits::default());
-    rig.lead(1);
+    rig.make_leader(1);
     assert_eq!(rig.spend(0, 1, 100), 1, "the leader gives the first lease");
     let entries = rig.log.len();
     for _ in 0..100 {
@@ -42,15 +42,15 @@ fn an_unlimited_pool_also_needs_a_lease_and_usage_alone_renews_it() {
         assert!(is_admitted(&mut rig, 100), "from memory, for as long as requests come");
     }
     assert!(rig.log.len() - entries < 60, "{} entries in ten seconds", rig.log.len() - entries);
-    rig.cut_off(0);
-    let left_us = rig.holder(0).lease_until().0 - rig.boot(0).0;
-    rig.pass(left_us - 1);
+    rig.disconnect(0);
+    let left_us = rig.holder(0).lease_until().0 - rig.boot_time(0).0;
+    rig.advance_time(left_us - 1);
     assert!(is_admitted(&mut rig, 100));
-    rig.pass(1);
+    rig.advance_time(1);
     assert!(!is_admitted(&mut rig, 100), "it cannot know who was revoked");
-    rig.join(0);
+    rig.reconnect(0);
     rig.run(LEASE_US);
-    assert_eq!(rig.granted(0).len(), 1);
+    assert_eq!(rig.take_granted(0).len(), 1);
     // Without further requests, the lease expires and the log stops growing.
     rig.run(2 * LEASE_US);
     let entries = rig.log.len();
@@ -61,9 +61,9 @@ fn an_unlimited_pool_also_needs_a_lease_and_usage_alone_renews_it() {
 #[test]
 fn a_node_that_gets_replies_has_no_lease_until_the_log_arrives() {
     let mut rig = Rig::new(2, Rules::ALL, PoolLimits::default());
-    rig.lead(1);
+    rig.make_leader(1);
     let log_comes = |rig: &mut Rig| {
-        let now = rig.boot(0);
+        let now = rig.boot_time(0);
         let index = rig.log.len() as u64;
         rig.holder(0).set_applied(now, index);
     };
@@ -81,12 +81,12 @@ fn a_node_that_gets_replies_has_no_lease_until_the_log_arrives() {
     rig.run(RENEW_US);
     assert!(is_admitted(&mut rig, 100));
     // A node that was cut off does not resume until it has applied the entries that it missed.
-    rig.cut_off(0);
+    rig.disconnect(0);
     for _ in 0..20 {
         rig.run(RENEW_US);
     }
     assert!(!is_admitted(&mut rig, 100));
-    rig.join(0);
+    rig.reconnect(0);
     rig.run(3 * RENEW_US);
     assert!(!is_admitted(&mut rig, 100));
     log_comes(&mut rig);
@@ -97,9 +97,9 @@ fn a_node_that_gets_replies_has_no_lease_until_the_log_arrives() {
 #[test]
 fn a_new_process_holds_nothing_until_the_ledger_grants_it() {
     let mut rig = with_slice();
-    rig.bring_up(0, "boot", 2);
+    rig.start_node(0, "boot", 2);
     assert!(!is_admitted(&mut rig, 1));
-    assert_eq!(rig.holder(0).holds(POOL), (0, 0, 0));
+    assert_eq!(rig.holder(0).pool_holdings(POOL), (0, 0, 0));
 }
 
 #[test]
@@ -110,29 +110,29 @@ fn a_request_exceeding_the_slice_waits_and_is_overtaken_until_the_leader_replies
     rig.exchange_all();
     assert!(!is_admitted(&mut rig, 1), "there is not");
     rig.run(3_000_000);
-    assert_eq!(rig.granted(0).len(), 2);
+    assert_eq!(rig.take_granted(0).len(), 2);
     assert!(is_admitted(&mut rig, 1), "nobody waits any more");
 }
 
 #[test]
 fn a_miss_with_ample_capacity_costs_one_reply_and_affects_no_other_request() {
     let limit = BucketLimit { rate: Rate::per_sec(100_000), burst: 400_000 };
-    let limits = PoolLimits { requests: Some(limit), concurrent: Some(500), ..tokens(limit) };
+    let limits = PoolLimits { requests: Some(limit), concurrent: Some(500), ..token_limits(limit) };
     let mut rig = Rig::new(2, Rules::ALL, limits);
     for node in [0, 1] {
         let tickets = rig.admit_all(node, 1, 1_000);
         tickets.into_iter().for_each(|ticket| rig.holder(node).settle(ticket, crate::model::Spend::tokens(1_000)));
     }
-    let before = rig.holder(0).holds(POOL);
-    let other = rig.holder(1).holds(POOL);
+    let before = rig.holder(0).pool_holdings(POOL);
+    let other = rig.holder(1).pool_holdings(POOL);
     let large = 2 * before.1;
     assert!(matches!(rig.admit(0, &request(large)), Decision::Wait(_)));
     assert!(is_admitted(&mut rig, 100), "the slice still serves what fits");
     rig.exchange_all();
-    assert_eq!(rig.granted(0).len(), 1);
-    assert!(rig.holder(0).holds(POOL).1 > before.1, "{:?}", rig.holder(0).holds(POOL));
+    assert_eq!(rig.take_granted(0).len(), 1);
+    assert!(rig.holder(0).pool_holdings(POOL).1 > before.1, "{:?}", rig.holder(0).pool_holdings(POOL));
     assert!(is_admitted(&mut rig, large), "the next one fits");
-    assert_eq!(rig.holder(1).holds(POOL), other);
+    assert_eq!(rig.holder(1).pool_holdings(POOL), other);
 }
 
 #[test]
@@ -141,29 +141,29 @@ fn a_request_queued_on_another_node_is_not_overtaken_by_local_admission() {
     assert!(matches!(rig.admit(1, &request(BURST)), Decision::Wait(_)));
     rig.exchange_all();
     assert!(!is_admitted(&mut rig, 1));
-    assert_eq!(rig.holder(0).holds(POOL), (0, 0, 0), "the slice goes back at once");
+    assert_eq!(rig.holder(0).pool_holdings(POOL), (0, 0, 0), "the slice goes back at once");
     rig.run(4_000_000);
-    assert_eq!((rig.granted(1).len(), rig.granted(0).len()), (1, 1));
+    assert_eq!((rig.take_granted(1).len(), rig.take_granted(0).len()), (1, 1));
 }
 
 #[test]
 fn a_ticket_is_sent_within_delta_and_within_the_lease() {
     let mut rig = with_slice();
     let Decision::Go(first) = rig.admit(0, &request(10)) else { panic!("there is a slice") };
-    let now = rig.boot(0);
-    let late = crate::time::Boot(now.0 + SEND_WITHIN_US);
-    assert!(rig.holder(0).may_send(crate::time::Boot(late.0 - 1), &first));
-    assert!(!rig.holder(0).may_send(late, &first));
+    let now = rig.boot_time(0);
+    let late = crate::time::BootTime(now.0 + SEND_TIMEOUT_US);
+    assert!(rig.holder(0).can_send(crate::time::BootTime(late.0 - 1), &first));
+    assert!(!rig.holder(0).can_send(late, &first));
     let end = rig.holder(0).lease_until();
-    rig.pass(end.0 - now.0 - 10);
+    rig.advance_time(end.0 - now.0 - 10);
     let Decision::Go(last) = rig.admit(0, &request(10)) else { panic!("the lease stands") };
-    assert!(rig.holder(0).may_send(crate::time::Boot(end.0 - 1), &last));
-    assert!(!rig.holder(0).may_send(end, &last));
+    assert!(rig.holder(0).can_send(crate::time::BootTime(end.0 - 1), &last));
+    assert!(!rig.holder(0).can_send(end, &last));
 }
 
 #[test]
 fn an_idle_node_returns_its_slice_and_stops_sending_messages() {
-    let limits = PoolLimits { requests: Some(LIMIT), concurrent: Some(50), ..tokens(LIMIT) };
+    let limits = PoolLimits { requests: Some(LIMIT), concurrent: Some(50), ..token_limits(LIMIT) };
     let mut rig = Rig::new(1, Rules::ALL, limits);
     for _ in 0..100 {
         for ticket in rig.admit_all(0, 1, 20) {
@@ -177,7 +177,7 @@ fn an_idle_node_returns_its_slice_and_stops_sending_messages() {
     let contacts = rig.contacts;
     rig.run(50_000_000);
     assert_eq!((rig.log.len(), rig.contacts), (entries, contacts), "the log grows while nothing happens");
-    assert!(rig.holder(0).lease_until() < rig.boot(0), "the lease has lapsed");
+    assert!(rig.holder(0).lease_until() < rig.boot_time(0), "the lease has lapsed");
     rig.admit_all(0, 1, 20)
         .into_iter()
         .for_each(|ticket| rig.holder(0).settle(ticket, crate::model::Spend::tokens(20)));
@@ -210,7 +210,7 @@ fn ten_thousand_uncontended_requests_take_less_than_two_hundred_entries() {
             Decision::Wait(_) => {
                 waited += 1;
                 rig.exchange_all();
-                running.extend(rig.granted(0));
+                running.extend(rig.take_granted(0));
             }
             other => panic!("{other:?}"),
         }
@@ -231,7 +231,7 @@ fn an_active_node_renews_its_lease_before_it_expires() {
     let tickets = rig.admit_all(0, 1, 10);
     for _ in 0..50 {
         rig.run(RENEW_US);
-        let left_us = rig.holder(0).lease_until().0.saturating_sub(rig.boot(0).0);
+        let left_us = rig.holder(0).lease_until().0.saturating_sub(rig.boot_time(0).0);
         assert!(left_us > LEASE_US - 2 * RENEW_US, "{left_us} us left");
     }
     tickets.into_iter().for_each(|ticket| rig.holder(0).settle(ticket, crate::model::Spend::tokens(10)));

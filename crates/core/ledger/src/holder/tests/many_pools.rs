@@ -8,7 +8,7 @@ use crate::policy::{Config, Discipline, Policy};
 use crate::rules::Rules;
 use crate::schedules::rig::request;
 use crate::state::State;
-use crate::time::{Boot, LedgerClock, Stamp};
+use crate::time::{BootTime, LedgerClock, Stamp};
 
 /// The time between two requests to the same pool. It is long enough that no state from the first request remains.
 const TURN_US: u64 = 10_000_000;
@@ -28,14 +28,14 @@ struct Node {
     policy: Policy,
     clock: LedgerClock,
     index: u64,
-    now: Boot,
+    now: BootTime,
 }
 
 impl Node {
     fn new(pools: u32) -> Self {
         let config = Config { discipline: Discipline::Strict, levels: 10, aging_us: 5_000_000 };
         let rules = Rules::ALL;
-        let now = Boot(1_000_000);
+        let now = BootTime(1_000_000);
         let mut node = Self {
             state: State::new(rules),
             holder: LeaseHolder::new(rules),
@@ -44,7 +44,7 @@ impl Node {
             index: 0,
             now,
         };
-        node.policy.begin_term(1, now);
+        node.policy.start_term(1, now);
         let limit = |burst| Some(BucketLimit { rate: Rate::per_sec(burst), burst });
         let limits = PoolLimits {
             tokens: limit(100_000),
@@ -72,7 +72,7 @@ impl Node {
     fn exchange_all(&mut self) -> usize {
         let mut granted = 0;
         loop {
-            let contact = self.holder.contact(self.now);
+            let contact = self.holder.next_message(self.now);
             let is_silent = contact.is_none();
             let stamp = self.clock.stamp(self.now);
             let mut plan = self.policy.plan(self.now, stamp, &self.state, contact.into_iter().collect());
@@ -84,16 +84,17 @@ impl Node {
             let ops = std::mem::take(&mut plan.ops);
             let applied = self.state.apply(at, &Entry { proposer_term: 1, stamp, ops });
             if self.index.is_multiple_of(MARK_EVERY) {
-                self.state.settle();
+                self.state.cache_digest();
             }
             for reply in self.policy.finish(&self.state, plan, &applied) {
-                for (_, outcome) in self.holder.reply(self.now, &reply) {
+                for (_, outcome) in self.holder.handle_reply(self.now, &reply) {
                     let WaitOutcome::Granted { ticket, .. } = outcome else { panic!("refused: {outcome:?}") };
                     self.holder.settle(ticket, Spend::tokens(10));
                     granted += 1;
                 }
             }
-            let _ = (self.policy.wake(self.now, &self.clock, &self.state), self.holder.due(self.now));
+            let _ =
+                (self.policy.next_wakeup(self.now, &self.clock, &self.state), self.holder.next_message_due(self.now));
         }
     }
 
@@ -111,14 +112,14 @@ impl Node {
 /// Returns the CPU time per request in nanoseconds, when each of `pools` pools gets a request every [`TURN_US`].
 fn cost(pools: u32, turns: u32) -> u64 {
     let mut node = Node::new(pools);
-    node.state.settle();
+    node.state.cache_digest();
     let began = cpu_ns();
     for number in 0..pools * turns {
         node.now.0 += TURN_US / u64::from(pools);
         node.ask(number % pools);
     }
     let took = cpu_ns() - began;
-    assert_eq!(node.state.breach(), None);
+    assert_eq!(node.state.invariant_violation(), None);
     took / u64::from(pools * turns)
 }
 

@@ -6,7 +6,7 @@ use crate::model::{
     BucketLimit, NodeId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Rate, Scope, ScopeKind, Spend, TenantLimits,
 };
 use crate::rules::Rules;
-use crate::schedules::rig::{POOL, Rig, request_of, tokens};
+use crate::schedules::rig::{POOL, Rig, tenant_request, token_limits};
 use crate::state::PoolView;
 use crate::time::LEASE_US;
 
@@ -23,7 +23,7 @@ fn spent(rig: &Rig) -> u128 {
 
 /// Creates a pool that was half drained a while ago and barely refills, so that there is headroom for refunds.
 fn half_empty() -> Rig {
-    let mut rig = Rig::new(1, Rules::ALL, tokens(LIMIT));
+    let mut rig = Rig::new(1, Rules::ALL, token_limits(LIMIT));
     rig.admit_copies(0, 1, &guest(5_000))
         .into_iter()
         .for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(5_000)));
@@ -40,7 +40,7 @@ fn guest(tokens: u64) -> Request {
         quotas: crate::model::Quotas::default(),
         ..TenantLimits::unlimited(scope, 1)
     };
-    request_of(5, tokens, None, &[limits])
+    tenant_request(5, tokens, None, &[limits])
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn short_requests_of_one_slot_are_all_refunded() {
         assert_eq!(tickets.len(), 1);
         tickets.into_iter().for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(10)));
         rig.exchange_all();
-        rig.pass(1_000);
+        rig.advance_time(1_000);
     }
     rig.run(1_000_000);
     assert_eq!(spent(&rig) - before, 4 * 10);
@@ -70,7 +70,7 @@ fn a_request_that_waited_while_others_ran_is_refunded() {
     let urgent = Request { priority: Priority(0), ..guest(1) };
     rig.admit_copies(0, 1, &urgent).into_iter().for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(1)));
     rig.run(10_000_000);
-    let tickets = rig.granted(0);
+    let tickets = rig.take_granted(0);
     assert_eq!(tickets.len(), 1);
     tickets.into_iter().for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(5)));
     rig.run(1_000_000);
@@ -83,10 +83,10 @@ fn an_overrun_is_not_forgotten_when_the_lease_ends_before_it_is_reported() {
     let mut rig = half_empty();
     let before = spent(&rig);
     let tickets = rig.admit_copies(0, 1, &guest(100));
-    rig.cut_off(0);
+    rig.disconnect(0);
     tickets.into_iter().for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(3_100)));
     expire(&mut rig);
-    rig.join(0);
+    rig.reconnect(0);
     rig.run(1_000_000);
     let reserved = 0..=100;
     assert!(reserved.contains(&(spent(&rig) - before - 3_000)), "{} of an overrun of 3000", spent(&rig) - before);
@@ -99,7 +99,7 @@ fn an_overrun_is_counted_once_however_often_it_is_reported() {
     let tickets = rig.admit_copies(0, 1, &guest(100));
     // The report arrives, the reply is lost, and the lease ends.
     tickets.into_iter().for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(600)));
-    let contact = rig.next_contact(0).unwrap();
+    let contact = rig.next_message(0).unwrap();
     rig.replies_to(vec![contact]);
     expire(&mut rig);
     rig.run(1_000_000);
@@ -108,23 +108,23 @@ fn an_overrun_is_counted_once_however_often_it_is_reported() {
 
 /// Forces the lease to expire by committing a grant that the node never receives.
 fn expire(rig: &mut Rig) {
-    let who = rig.state.who(NodeId(0)).unwrap();
+    let who = rig.state.lease_id(NodeId(0)).unwrap();
     rig.propose(vec![Op::Grant { who, pool: POOL, amounts: Amounts { tokens: 1, ..Amounts::default() } }]);
-    rig.pass(LEASE_US + 10_000);
-    rig.round(Vec::new());
-    assert!(rig.state.who(NodeId(0)).unwrap().epoch > who.epoch);
+    rig.advance_time(LEASE_US + 10_000);
+    rig.run_round(Vec::new());
+    assert!(rig.state.lease_id(NodeId(0)).unwrap().epoch > who.epoch);
 }
 
 #[test]
 fn an_unsent_request_is_refunded_in_full() {
-    let limits = PoolLimits { requests: Some(LIMIT), concurrent: Some(3), ..tokens(LIMIT) };
+    let limits = PoolLimits { requests: Some(LIMIT), concurrent: Some(3), ..token_limits(LIMIT) };
     let mut rig = Rig::new(1, Rules::ALL, limits);
     rig.admit_copies(0, 1, &guest(5_000))
         .into_iter()
         .for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(5_000)));
     rig.run(5_000_000);
     let before = pool(&rig);
-    rig.admit_copies(0, 3, &guest(1_000)).into_iter().for_each(|ticket| rig.holder(0).give_back(ticket));
+    rig.admit_copies(0, 3, &guest(1_000)).into_iter().for_each(|ticket| rig.holder(0).release(ticket));
     rig.run(5_000_000);
     let after = pool(&rig);
     assert!(after.tokens.unwrap().level >= before.tokens.unwrap().level);
@@ -145,8 +145,8 @@ fn a_completion_that_frees_capacity_is_reported_immediately() {
         (TenantLimits { concurrent: Some(100), ..unlimited }, true),
         (of_a_day(100_000), true),
     ] {
-        let mut rig = Rig::new(1, Rules::ALL, tokens(LIMIT));
-        let mut tickets = rig.admit_copies(0, 1, &request_of(5, 100, None, &[limits]));
+        let mut rig = Rig::new(1, Rules::ALL, token_limits(LIMIT));
+        let mut tickets = rig.admit_copies(0, 1, &tenant_request(5, 100, None, &[limits]));
         rig.holder(0).settle(tickets.remove(0), Spend::tokens(10));
         assert_eq!(rig.holder(0).is_urgent(), is_reported_at_once, "{limits:?}");
         rig.run(300_000);

@@ -6,7 +6,7 @@ use crate::model::{
     BucketLimit, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits, Windows,
 };
 use crate::rules::Rules;
-use crate::schedules::rig::{Rig, request_of, tokens};
+use crate::schedules::rig::{Rig, tenant_request, token_limits};
 use crate::time::Stamp;
 
 const COST: u64 = 100;
@@ -19,7 +19,8 @@ fn limits(most: u64) -> TenantLimits {
 
 fn nodes(count: usize) -> Rig {
     let plenty = |burst| BucketLimit { rate: Rate::per_sec(burst), burst };
-    let limits = PoolLimits { requests: Some(plenty(10_000)), concurrent: Some(200), ..tokens(plenty(1_000_000)) };
+    let limits =
+        PoolLimits { requests: Some(plenty(10_000)), concurrent: Some(200), ..token_limits(plenty(1_000_000)) };
     Rig::new(count, Rules::ALL, limits)
 }
 
@@ -31,7 +32,7 @@ fn ask(rig: &mut Rig, node: usize, request: &Request) -> (bool, bool) {
         Decision::Go(ticket) => (Some(ticket), true),
         _ => {
             rig.exchange_all();
-            (rig.granted(node).pop(), false)
+            (rig.take_granted(node).pop(), false)
         }
     };
     let is_admitted = ticket.is_some();
@@ -48,7 +49,7 @@ fn used(rig: &Rig, limits: &TenantLimits) -> (u64, u64) {
 fn a_caller_with_ample_quota_is_admitted_from_memory_and_adds_few_entries() {
     let mut rig = nodes(3);
     let limits = limits(100_000_000);
-    let request = request_of(5, COST, None, &[limits]);
+    let request = tenant_request(5, COST, None, &[limits]);
     (0..1_000).for_each(|item| assert!(ask(&mut rig, item % 3, &request).0));
     let entries = rig.log.len();
     let local = (0..9_000).filter(|item| ask(&mut rig, item % 3, &request).1).count();
@@ -62,7 +63,7 @@ fn a_caller_with_ample_quota_is_admitted_from_memory_and_adds_few_entries() {
 #[test]
 fn a_new_caller_is_admitted_from_memory_after_a_few_requests() {
     let mut rig = nodes(3);
-    let request = request_of(5, COST, None, &[limits(100_000_000)]);
+    let request = tenant_request(5, COST, None, &[limits(100_000_000)]);
     let local = (0..20).filter(|_| ask(&mut rig, 1, &request).1).count();
     assert!(local >= 12, "{local} of 20 in memory");
 }
@@ -71,7 +72,7 @@ fn a_new_caller_is_admitted_from_memory_after_a_few_requests() {
 fn a_quota_is_fully_used_and_rejects_only_after_nodes_return_their_slices() {
     let mut rig = nodes(3);
     let limits = limits(2_000 * COST);
-    let request = request_of(5, COST, None, &[limits]);
+    let request = tenant_request(5, COST, None, &[limits]);
     let mut admitted = 0;
     let mut local = 0;
     let mut refused = 0;
@@ -84,7 +85,7 @@ fn a_quota_is_fully_used_and_rejects_only_after_nodes_return_their_slices() {
     }
     assert_eq!((admitted, refused), (2_000, 1_000));
     assert!(local > 1_000, "{local} in memory");
-    assert!(rig.refused().values().all(|outcome| matches!(outcome, WaitOutcome::Refused { .. })));
+    assert!(rig.rejections().values().all(|outcome| matches!(outcome, WaitOutcome::Refused { .. })));
     assert_eq!(used(&rig, &limits), (2_000 * COST, 0));
 }
 
@@ -92,7 +93,7 @@ fn a_quota_is_fully_used_and_rejects_only_after_nodes_return_their_slices() {
 fn a_slice_from_the_previous_day_admits_nothing() {
     let mut rig = nodes(3);
     let limits = limits(100_000_000);
-    let request = request_of(5, COST, None, &[limits]);
+    let request = tenant_request(5, COST, None, &[limits]);
     (0..1_000).for_each(|_| assert!(ask(&mut rig, 0, &request).0));
     assert!(matches!(rig.admit(0, &request), Decision::Go(_)));
     let tomorrow = Windows { day: 1, ..Windows::default() };
@@ -104,11 +105,11 @@ fn a_slice_from_the_previous_day_admits_nothing() {
 fn newer_limits_apply_immediately() {
     let mut rig = nodes(3);
     let old = limits(100_000_000);
-    let request = request_of(5, COST, None, &[old]);
+    let request = tenant_request(5, COST, None, &[old]);
     (0..1_000).for_each(|_| assert!(ask(&mut rig, 0, &request).0));
     let new = TenantLimits { version: 2, ..limits(1_000 * COST) };
     rig.propose(vec![crate::entry::Op::SetTenant { limits: new }]);
-    assert_eq!(ask(&mut rig, 0, &request_of(5, COST, None, &[new])), (false, false));
+    assert_eq!(ask(&mut rig, 0, &tenant_request(5, COST, None, &[new])), (false, false));
 }
 
 #[test]
@@ -116,17 +117,17 @@ fn the_remaining_quota_is_exact_while_slices_are_granted_and_returned() {
     let mut rig = nodes(1);
     let most = 1_000 * COST;
     let limits = limits(most);
-    let request = request_of(5, COST, None, &[limits]);
+    let request = tenant_request(5, COST, None, &[limits]);
     for item in 1..=1_000 {
         rig.run(10_000);
         let ticket = match rig.admit(0, &request) {
             Decision::Go(ticket) => ticket,
             _ => {
                 rig.exchange_all();
-                rig.granted(0).pop().unwrap()
+                rig.take_granted(0).pop().unwrap()
             }
         };
-        assert_eq!(ticket.left().quota, Some(most - item * COST));
+        assert_eq!(ticket.remaining_quota().quota, Some(most - item * COST));
         rig.holder(0).settle(ticket, Spend::tokens(COST));
     }
 }
@@ -136,18 +137,18 @@ fn the_remaining_quota_counts_a_request_that_waited_for_a_slice_in_flight() {
     let mut rig = nodes(1);
     let most = 1_000 * COST;
     let limits = limits(most);
-    let request = request_of(5, COST, None, &[limits]);
+    let request = tenant_request(5, COST, None, &[limits]);
     for item in 1..=500 {
-        rig.pass(10_000);
-        let contact = rig.next_contact(0);
+        rig.advance_time(10_000);
+        let contact = rig.next_message(0);
         let decision = rig.admit(0, &request);
-        rig.round(contact.into_iter().collect());
+        rig.run_round(contact.into_iter().collect());
         rig.exchange_all();
         let ticket = match decision {
             Decision::Go(ticket) => ticket,
-            _ => rig.granted(0).pop().unwrap(),
+            _ => rig.take_granted(0).pop().unwrap(),
         };
-        assert_eq!(ticket.left().quota, Some(most - item * COST));
+        assert_eq!(ticket.remaining_quota().quota, Some(most - item * COST));
         rig.holder(0).settle(ticket, Spend::tokens(COST));
     }
 }
@@ -157,7 +158,7 @@ fn all_busy_callers_get_slices_although_each_message_requests_few() {
     let mut rig = nodes(1);
     let callers = (0..100).map(|id| {
         let scope = Scope { kind: ScopeKind::Key, id: [id; 16] };
-        request_of(5, COST, None, &[TenantLimits { scope, ..limits(100_000_000) }])
+        tenant_request(5, COST, None, &[TenantLimits { scope, ..limits(100_000_000) }])
     });
     let callers: Vec<_> = callers.collect();
     for _ in 0..20 {

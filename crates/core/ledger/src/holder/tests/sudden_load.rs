@@ -1,12 +1,12 @@
 //! Tests of a sudden load, where all clients start at the same time and the network has latency.
 
-use crate::entry::{Contact, Reply};
+use crate::entry::{NodeMessage, Reply};
 use crate::holder::{Decision, Request, Ticket};
 use crate::model::{
     BucketLimit, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
 };
 use crate::rules::Rules;
-use crate::schedules::rig::{Rig, request_of, tokens};
+use crate::schedules::rig::{Rig, tenant_request, token_limits};
 
 const COST: u64 = 100;
 const NODES: usize = 3;
@@ -28,9 +28,9 @@ fn arrived<T>(on_its_way: &mut Vec<(u64, T)>, now: u64) -> Vec<T> {
 fn decided_by_the_leader(request: &Request) -> usize {
     let plenty = |burst| BucketLimit { rate: Rate::per_sec(burst), burst };
     let limits =
-        PoolLimits { requests: Some(plenty(1_000_000)), concurrent: Some(10_000), ..tokens(plenty(100_000_000)) };
+        PoolLimits { requests: Some(plenty(1_000_000)), concurrent: Some(10_000), ..token_limits(plenty(100_000_000)) };
     let mut rig = Rig::new(NODES, Rules::ALL, limits);
-    let mut contacts = Vec::<(u64, Contact)>::new();
+    let mut contacts = Vec::<(u64, NodeMessage)>::new();
     let mut replies = Vec::<(u64, Reply)>::new();
     let mut decisions: Vec<(u64, (usize, Ticket))> = Vec::new();
     let mut idle = [CLIENTS; NODES];
@@ -47,17 +47,17 @@ fn decided_by_the_leader(request: &Request) -> usize {
         let received = arrived(&mut contacts, now);
         replies.extend(rig.replies_to(received).into_iter().map(|reply| (now + WAY_US, reply)));
         for (node, idle) in idle.iter_mut().enumerate() {
-            decisions.extend(rig.granted(node).into_iter().map(|ticket| (now + ANSWER_US, (node, ticket))));
+            decisions.extend(rig.take_granted(node).into_iter().map(|ticket| (now + ANSWER_US, (node, ticket))));
             for _ in 0..std::mem::take(idle) {
                 match rig.admit(node, request) {
                     Decision::Go(ticket) => decisions.push((now + ANSWER_US, (node, ticket))),
                     _ => decided += 1,
                 }
-                contacts.extend(rig.next_contact(node).map(|contact| (now + WAY_US, contact)));
+                contacts.extend(rig.next_message(node).map(|contact| (now + WAY_US, contact)));
             }
-            contacts.extend(rig.next_contact(node).map(|contact| (now + WAY_US, contact)));
+            contacts.extend(rig.next_message(node).map(|contact| (now + WAY_US, contact)));
         }
-        rig.pass(200);
+        rig.advance_time(200);
     }
     decided
 }
@@ -68,7 +68,7 @@ fn clients_that_start_together_rarely_query_the_leader_twice() {
     let scope = Scope { kind: ScopeKind::Key, id: [7; 16] };
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(scope, 1) };
     for tenants in [&[][..], &[limits]] {
-        let decided = decided_by_the_leader(&request_of(5, COST, None, tenants));
+        let decided = decided_by_the_leader(&tenant_request(5, COST, None, tenants));
         assert!(decided <= NODES * CLIENTS * 5 / 4, "{decided} by the leader, with {} tenants", tenants.len());
     }
 }

@@ -3,7 +3,7 @@
 use super::labelled_rig::{LabelledRig, ONE_AT_A_TIME, STRICT};
 use crate::model::{BucketLimit, PoolLimits, Priority, Rate};
 use crate::policy::{Config, Discipline};
-use crate::schedules::rig::request_of;
+use crate::schedules::rig::tenant_request;
 
 const SECOND: u64 = 1_000_000;
 
@@ -11,10 +11,10 @@ const SECOND: u64 = 1_000_000;
 fn batch_requests_go_last_in_every_discipline_however_long_they_wait() {
     for (discipline, levels) in [(Discipline::Strict, 10), (Discipline::WeightedFair, 10), (Discipline::Hybrid, 1)] {
         let mut labelled = LabelledRig::new(2, ONE_AT_A_TIME, Config { discipline, levels, aging_us: SECOND / 10 });
-        labelled.ask(0, 'x', &request_of(0, 1, None, &[]));
-        labelled.ask(1, 'g', &request_of(Priority::GAPS.0, 1, None, &[]));
+        labelled.ask(0, 'x', &tenant_request(0, 1, None, &[]));
+        labelled.ask(1, 'g', &tenant_request(Priority::BATCH.0, 1, None, &[]));
         labelled.run(2 * SECOND);
-        (0..30).for_each(|_| labelled.ask(0, 'p', &request_of(9, 1, None, &[])));
+        (0..30).for_each(|_| labelled.ask(0, 'p', &tenant_request(9, 1, None, &[])));
         labelled.end_times(31);
         assert_eq!((labelled.count('p'), labelled.served.last()), (30, Some(&'g')), "{discipline:?}");
     }
@@ -25,11 +25,11 @@ fn batch_requests_use_the_whole_rate_and_leave_half_of_the_burst() {
     let limit = BucketLimit { rate: Rate::per_sec(100), burst: 400 };
     let mut labelled = LabelledRig::new(2, PoolLimits { tokens: Some(limit), ..PoolLimits::default() }, STRICT);
     labelled.run(5 * SECOND);
-    (0..150).for_each(|_| labelled.ask(1, 'g', &request_of(Priority::GAPS.0, 10, None, &[])));
+    (0..150).for_each(|_| labelled.ask(1, 'g', &tenant_request(Priority::BATCH.0, 10, None, &[])));
     (0..100).for_each(|_| labelled.run(SECOND / 10));
     // Expect half of the burst plus ten seconds of refill.
     assert!((118..=122).contains(&labelled.count('g')), "{}", labelled.count('g'));
-    labelled.ask(0, 'p', &request_of(9, 200, None, &[]));
+    labelled.ask(0, 'p', &tenant_request(9, 200, None, &[]));
     assert_eq!(labelled.count('p'), 1, "it has not waited");
 }
 
@@ -44,11 +44,11 @@ fn beside_lines(limits: PoolLimits, line_tokens: u64) -> (usize, usize) {
     let mut before = 0;
     for step in 0..600 {
         while lines < labelled.count('g') + 16 {
-            labelled.ask_at_once(lines % 2, 'g', &request_of(Priority::GAPS.0, line_tokens, None, &[]));
+            labelled.ask_at_once(lines % 2, 'g', &tenant_request(Priority::BATCH.0, line_tokens, None, &[]));
             lines += 1;
         }
         let served = labelled.count('p');
-        labelled.ask_at_once(step % 3, 'p', &request_of(9, 10, None, &[]));
+        labelled.ask_at_once(step % 3, 'p', &tenant_request(9, 10, None, &[]));
         missed += usize::from(step >= 200 && labelled.count('p') == served);
         before = if step == 200 { labelled.served.len() } else { before };
         labelled.run(SECOND / 40);

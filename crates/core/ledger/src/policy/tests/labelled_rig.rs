@@ -33,7 +33,7 @@ impl LabelledRig {
 
     /// Advances time by one millisecond, submits a request to a node, and exchanges messages.
     pub(super) fn ask(&mut self, node: usize, label: char, request: &Request) {
-        self.rig.pass(1_000);
+        self.rig.advance_time(1_000);
         self.ask_at_once(node, label, request);
         self.take_outcomes();
     }

@@ -5,26 +5,26 @@ use crate::time::Stamp;
 
 /// The target utilization of replicas, in thousandths. The spare capacity absorbs new load while another replica
 /// starts.
-const FULL: u64 = 800;
+const TARGET_UTILIZATION: u64 = 800;
 
 /// The period after a placement during which the model counts as in use, even if the request has completed. This is a
 /// window of ledger time and not a timeout.
-const LATELY_US: u64 = 2_000_000;
+const RECENT_USE_US: u64 = 2_000_000;
 
 /// The number of quarter hours before a booking starts at which a replica is requested.
-const AHEAD_QUARTERS: u64 = 1;
+const LOOKAHEAD_QUARTERS: u64 = 1;
 
 impl ReplicaSet {
     /// Returns the total number of concurrent requests that the ready replicas accept.
     pub fn slots(&self) -> u64 {
-        self.ready().map(|(_, row)| row.room(&self.terms).slots).sum()
+        self.ready().map(|(_, row)| row.capacity(&self.terms).slots).sum()
     }
 
     /// Returns the number of replicas needed to run the current requests and to serve `waiting` queued requests within
     /// the target queue time.
-    pub fn needed(&self, waiting: u64, now: Stamp, quarter: u64) -> u32 {
-        let rooms = || self.rows.values().map(|row| row.room(&self.terms)).filter(|room| room.placed > 0);
-        let load: u64 = rooms().map(|room| room.per_mille()).sum();
+    pub fn desired_replicas(&self, waiting: u64, now: Stamp, quarter: u64) -> u32 {
+        let rooms = || self.rows.values().map(|row| row.capacity(&self.terms)).filter(|room| room.placed > 0);
+        let load: u64 = rooms().map(|room| room.utilization_per_mille()).sum();
         let running: u64 = rooms().map(|room| room.running).sum();
         // Queued requests are assumed to cause the same load as running requests.
         let queued = match running {
@@ -35,12 +35,11 @@ impl ReplicaSet {
         let aim_us = self.terms.wait_aim_us.max(1);
         let queued =
             queued.saturating_mul(self.usual.request_us().map_or(aim_us, |took_us| took_us.min(aim_us))) / aim_us;
-        let is_booked = self
-            .guarantees
-            .iter()
-            .any(|one| one.from_quarter > 0 && (one.holds_in(quarter) || one.holds_in(quarter + AHEAD_QUARTERS)));
-        let is_used = waiting > 0 || self.last_placed.is_some_and(|placed| now.0 < placed.0 + LATELY_US);
-        let replicas = load.saturating_add(queued).div_ceil(FULL).max(u64::from(is_used || is_booked));
+        let is_booked = self.guarantees.iter().any(|one| {
+            one.from_quarter > 0 && (one.is_active_in(quarter) || one.is_active_in(quarter + LOOKAHEAD_QUARTERS))
+        });
+        let is_used = waiting > 0 || self.last_placed.is_some_and(|placed| now.0 < placed.0 + RECENT_USE_US);
+        let replicas = load.saturating_add(queued).div_ceil(TARGET_UTILIZATION).max(u64::from(is_used || is_booked));
         u32::try_from(replicas.min(super::REPLICAS_MAX as u64)).unwrap_or(u32::MAX)
     }
 }

@@ -13,9 +13,9 @@ pub const GUARANTEES_MAX: usize = 256;
 
 impl ReplicaSet {
     /// Returns each team's guaranteed percentage during the given quarter hour.
-    pub fn guaranteed(&self, quarter: u64) -> BTreeMap<Scope, u64> {
+    pub fn guaranteed_percents(&self, quarter: u64) -> BTreeMap<Scope, u64> {
         let mut parts = BTreeMap::new();
-        for guarantee in self.guarantees.iter().filter(|guarantee| guarantee.holds_in(quarter)) {
+        for guarantee in self.guarantees.iter().filter(|guarantee| guarantee.is_active_in(quarter)) {
             *parts.entry(guarantee.team).or_default() += u64::from(guarantee.percent);
         }
         parts
@@ -23,26 +23,26 @@ impl ReplicaSet {
 
     /// Returns the highest percentage available to `wanted` for its entire duration from quarter hour `now` on, and the
     /// quarter hour that imposes this limit.
-    pub fn free_for(&self, wanted: &Guarantee, now: u64) -> (u64, u64) {
+    pub fn available_percent(&self, wanted: &Guarantee, now: u64) -> (u64, u64) {
         let others = || self.guarantees.iter().filter(|other| !is_same(other, wanted));
         let first = wanted.from_quarter.max(now);
         // The guaranteed total increases only when another guarantee starts.
-        let beginnings = others().map(|other| other.from_quarter).filter(|&at| at > first && wanted.holds_in(at));
+        let beginnings = others().map(|other| other.from_quarter).filter(|&at| at > first && wanted.is_active_in(at));
         let free_in = |quarter| {
-            let taken = others().filter(|other| other.holds_in(quarter)).map(|other| u64::from(other.percent));
+            let taken = others().filter(|other| other.is_active_in(quarter)).map(|other| u64::from(other.percent));
             (100_u64.saturating_sub(taken.sum()), quarter)
         };
         beginnings.map(free_in).fold(free_in(first), Ord::min)
     }
 
     /// Returns the number of a team's running requests.
-    pub fn running_of(&self, team: Scope) -> u64 {
+    pub fn running_count(&self, team: Scope) -> u64 {
         self.rows.values().flat_map(|row| row.placements.values()).filter(|one| one.team == Some(team)).count() as u64
     }
 
     /// Adds or replaces a guarantee if enough capacity is available (L12). A guarantee of 0 percent removes the
     /// existing guarantee.
-    pub(super) fn guarantee(&mut self, wanted: Guarantee, now: u64) -> Outcome {
+    pub(super) fn set_guarantee(&mut self, wanted: Guarantee, now: u64) -> Outcome {
         self.guarantees.retain(|known| known.until_quarter > now);
         let known = self.guarantees.iter().position(|known| is_same(known, &wanted));
         if wanted.percent == 0 {
@@ -52,7 +52,7 @@ impl ReplicaSet {
             return Outcome::Nothing;
         }
         let is_full = known.is_none() && self.guarantees.len() >= GUARANTEES_MAX;
-        if is_full || self.free_for(&wanted, now).0 < u64::from(wanted.percent) {
+        if is_full || self.available_percent(&wanted, now).0 < u64::from(wanted.percent) {
             return Outcome::Short;
         }
         self.guarantees.retain(|known| !is_same(known, &wanted));

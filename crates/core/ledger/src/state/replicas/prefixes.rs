@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const PREFIXES_MAX: usize = 4_096;
 
 /// The maximum number of prefixes considered per prompt.
-const OF_PROMPT_MAX: usize = 32;
+const PER_PROMPT_MAX: usize = 32;
 
 /// The prompt prefixes that a replica has processed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,16 +24,16 @@ pub(crate) struct Prefixes {
 
 impl Prefixes {
     /// Returns the length in tokens of the longest of `prefixes` that a KV cache of size `kv_tokens` still contains.
-    pub(super) fn longest(&self, prefixes: &[Prefix], kv_tokens: Option<u32>) -> u64 {
+    pub(super) fn longest_cached(&self, prefixes: &[Prefix], kv_tokens: Option<u32>) -> u64 {
         let is_kept = |asked: &u64| kv_tokens.is_none_or(|most| self.written - asked < u64::from(most));
-        let mut known = prefixes.iter().take(OF_PROMPT_MAX).rev();
+        let mut known = prefixes.iter().take(PER_PROMPT_MAX).rev();
         known.find(|prefix| self.asked.get(&prefix.hash).is_some_and(is_kept)).map_or(0, |prefix| prefix.tokens)
     }
 
     /// Records a request that has these prefixes and adds `new_tokens` tokens to the cache.
-    pub(super) fn note(&mut self, prefixes: &[Prefix], new_tokens: u64) {
+    pub(super) fn record(&mut self, prefixes: &[Prefix], new_tokens: u64) {
         self.written += new_tokens.max(1);
-        self.asked.extend(prefixes.iter().take(OF_PROMPT_MAX).map(|prefix| (prefix.hash, self.written)));
+        self.asked.extend(prefixes.iter().take(PER_PROMPT_MAX).map(|prefix| (prefix.hash, self.written)));
         if self.asked.len() > PREFIXES_MAX {
             let mut times: Vec<u64> = self.asked.values().copied().collect();
             let middle = *times.select_nth_unstable(PREFIXES_MAX / 2).1;

@@ -2,8 +2,8 @@
 //! correct both estimates.
 
 use super::prefixes::Prefixes;
-use super::{RequestKey, Usual};
-use crate::entry::{Reading, ReplicaNeed, ReplicaTerms};
+use super::{RequestAverages, RequestKey};
+use crate::entry::{EngineMetrics, ReplicaNeed, ReplicaSettings};
 use crate::model::Scope;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
@@ -11,17 +11,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The initial slot count for an engine that does not report its concurrency limit.
-const FIRST_SLOTS: u64 = 32;
+const INITIAL_SLOTS: u64 = 32;
 
 /// The number of requests that can wait in an engine's internal queue before its slot count is reduced.
-const OWN_QUEUE: u64 = 2;
+const ENGINE_QUEUE_MAX: u64 = 2;
 
 /// The KV cache memory to keep free for output until the next request completes, as a number of typical responses.
 ///
 /// It is unknown which request will complete next. Regardless of their number, the running requests together generate
 /// one typical response between two completions on average. They generate this many responses before one in e^5
 /// (about 150) completions. More memory is usually free in those cases, because no prompt fit into the remainder.
-const LATE_ANSWERS: u64 = 5;
+const HEADROOM_RESPONSES: u64 = 5;
 
 /// The assumed time from a grant until the engine receives the request. This value only refines the estimate of KV
 /// cache memory, and is not a timeout.
@@ -65,7 +65,7 @@ pub struct ReplicaRow {
     /// The reason why the replica failed its last health check, if it did.
     pub problem: Option<Arc<str>>,
     /// The latest metrics from the replica's engine.
-    pub reading: Reading,
+    pub reading: EngineMetrics,
     /// The maximum number of concurrent requests. This is the engine's slot count, or less if requests would otherwise
     /// wait in the engine's queue.
     pub slots: u64,
@@ -101,7 +101,7 @@ pub(crate) struct Placement {
 
 /// A replica's capacity and current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Room {
+pub(crate) struct ReplicaCapacity {
     pub(crate) slots: u64,
     pub(crate) kv_tokens: Option<u64>,
     pub(crate) placed: u64,
@@ -110,12 +110,12 @@ pub(crate) struct Room {
     pub(crate) held_tokens: u64,
 }
 
-impl Room {
+impl ReplicaCapacity {
     /// Returns whether the replica has capacity for one more request of `tokens` tokens.
     ///
     /// A replica without placements accepts any request. Its engine is the best judge of whether a request is too long,
     /// and some engines do not update their metrics until they receive more work.
-    pub(crate) fn takes(&self, tokens: u64) -> bool {
+    pub(crate) fn can_admit(&self, tokens: u64) -> bool {
         self.placed == 0
             || self.running < self.slots && self.kv_tokens.is_none_or(|most| self.held_tokens + tokens <= most)
     }
@@ -129,7 +129,7 @@ impl Room {
     }
 
     /// Returns the utilization in thousandths of the slots or the KV cache memory, whichever is higher.
-    pub(crate) fn per_mille(&self) -> u64 {
+    pub(crate) fn utilization_per_mille(&self) -> u64 {
         let of_memory = self.kv_tokens.map_or(0, |most| (self.held_tokens * 1_000).div_ceil(most.max(1)));
         (self.running * 1_000).div_ceil(self.slots.max(1)).max(of_memory)
     }
@@ -141,7 +141,7 @@ impl ReplicaRow {
             address,
             status: ReplicaStatus::Starting,
             problem: None,
-            reading: Reading::default(),
+            reading: EngineMetrics::default(),
             slots: 0,
             ended: 0,
             placements: BTreeMap::new(),
@@ -155,7 +155,7 @@ impl ReplicaRow {
     }
 
     /// Returns the number of requests that the ledger has placed on the replica.
-    pub fn placed(&self) -> u64 {
+    pub fn placement_count(&self) -> u64 {
         self.placements.len() as u64
     }
 
@@ -166,7 +166,7 @@ impl ReplicaRow {
 
     /// Returns whether a health check result would give the ledger new information. Unchanged results from idle
     /// replicas are not written to the log.
-    pub fn learns_from(&self, found: &Result<Reading, Arc<str>>) -> bool {
+    pub fn is_informative(&self, found: &Result<EngineMetrics, Arc<str>>) -> bool {
         !self.placements.is_empty()
             || match found {
                 Ok(reading) => self.status != ReplicaStatus::Ready || self.reading != *reading,
@@ -174,33 +174,33 @@ impl ReplicaRow {
             }
     }
 
-    pub(crate) fn room(&self, terms: &ReplicaTerms) -> Room {
-        Room {
+    pub(crate) fn capacity(&self, terms: &ReplicaSettings) -> ReplicaCapacity {
+        ReplicaCapacity {
             slots: self.slots,
             kv_tokens: self.reading.kv_tokens.map(|tokens| u64::from(tokens) * u64::from(terms.kv_percent) / 100),
-            placed: self.placed(),
-            running: self.placed() + self.other_requests,
+            placed: self.placement_count(),
+            running: self.placement_count() + self.other_requests,
             held_tokens: self.kv_held(),
         }
     }
 
     /// Returns the number of a request's input tokens that the replica has probably cached.
-    pub(crate) fn cached(&self, need: &ReplicaNeed) -> u64 {
-        self.prefixes.longest(&need.prefixes, self.reading.kv_tokens).min(need.prompt_tokens)
+    pub(crate) fn cached_tokens(&self, need: &ReplicaNeed) -> u64 {
+        self.prefixes.longest_cached(&need.prefixes, self.reading.kv_tokens).min(need.prompt_tokens)
     }
 
     pub(super) fn place(&mut self, key: RequestKey, need: &ReplicaNeed, now: Stamp) {
         let held_tokens = need.tokens();
         let prompt_tokens = need.prompt_tokens.min(held_tokens);
-        let new_tokens = prompt_tokens.saturating_sub(self.cached(need));
+        let new_tokens = prompt_tokens.saturating_sub(self.cached_tokens(need));
         let output_tokens = held_tokens - prompt_tokens;
         let placement =
             Placement { since: now, team: need.team, held_tokens, prompt_tokens, new_tokens, output_tokens };
         self.placements.insert(key, placement);
         self.held_tokens += held_tokens;
         self.lead = (self.lead + new_tokens + output_tokens).min(LEAD_TOKENS_MAX);
-        self.prefixes.note(&need.prefixes, new_tokens + output_tokens);
-        self.was_full |= self.placed() + self.other_requests >= self.slots;
+        self.prefixes.record(&need.prefixes, new_tokens + output_tokens);
+        self.was_full |= self.placement_count() + self.other_requests >= self.slots;
     }
 
     pub(super) fn release(&mut self, key: RequestKey) -> Option<Placement> {
@@ -222,17 +222,17 @@ impl ReplicaRow {
 
     /// Applies the engine's metrics from a health check that started at `began`. `ended_since` is the number of
     /// requests that have completed on the replica since then.
-    pub(super) fn hear(
+    pub(super) fn apply_metrics(
         &mut self,
-        reading: Reading,
+        reading: EngineMetrics,
         (began, ended_since): (Stamp, u64),
-        terms: &ReplicaTerms,
-        usual: Usual,
+        terms: &ReplicaSettings,
+        usual: RequestAverages,
     ) {
         if matches!(self.status, ReplicaStatus::Starting | ReplicaStatus::Failing)
             || reading.slots != self.reading.slots
         {
-            self.slots = reading.slots.map_or(FIRST_SLOTS, u64::from);
+            self.slots = reading.slots.map_or(INITIAL_SLOTS, u64::from);
         }
         if self.status != ReplicaStatus::Leaving {
             self.status = ReplicaStatus::Ready;
@@ -240,46 +240,52 @@ impl ReplicaRow {
         (self.reading, self.problem) = (reading, None);
         let Some(running) = reading.running.map(u64::from) else { return };
         let waiting = u64::from(reading.waiting);
-        self.other_requests = (running + waiting).saturating_sub(self.placed() + ended_since);
+        self.other_requests = (running + waiting).saturating_sub(self.placement_count() + ended_since);
         // Urgent requests cannot overtake requests in the engine's queue. The slot count therefore follows the number
         // of requests that the engine runs, and grows only while its queue is empty.
-        if waiting > OWN_QUEUE {
-            self.slots = running + OWN_QUEUE;
+        if waiting > ENGINE_QUEUE_MAX {
+            self.slots = running + ENGINE_QUEUE_MAX;
         } else if waiting == 0 && self.was_full {
             self.slots += self.slots / 4 + 1;
         }
         self.slots = self.slots.min(reading.slots.map_or(u64::MAX, u64::from));
-        self.was_full = self.placed() + self.other_requests >= self.slots;
+        self.was_full = self.placement_count() + self.other_requests >= self.slots;
         if let Some(used) = reading.kv_used {
-            self.correct(u64::from(used), (running, began), terms, usual);
+            self.adjust_holds(u64::from(used), (running, began), terms, usual);
         }
     }
 
     /// Adjusts the holds of the requests that the engine was running to their reported memory usage plus their expected
     /// growth. Other requests keep their reservations.
-    fn correct(&mut self, used: u64, (running, began): (u64, Stamp), terms: &ReplicaTerms, usual: Usual) {
+    fn adjust_holds(
+        &mut self,
+        used: u64,
+        (running, began): (u64, Stamp),
+        terms: &ReplicaSettings,
+        usual: RequestAverages,
+    ) {
         let mut seen: Vec<&mut Placement> = self.placements.values_mut().collect();
         seen.sort_by_key(|placement| placement.since);
         // Engines start requests in arrival order, and allocate memory for a prompt as they process it.
         seen.truncate(usize::try_from(running).unwrap_or(usize::MAX));
         seen.retain(|one| one.since.0.saturating_add(ARRIVAL_US) <= began.0);
         let unread = |one: &Placement| {
-            let read = part(terms.prompt_tokens_per_sec, began.0 - one.since.0 - ARRIVAL_US, 1_000_000);
+            let read = scale(terms.prompt_tokens_per_sec, began.0 - one.since.0 - ARRIVAL_US, 1_000_000);
             one.new_tokens.saturating_sub(read)
         };
         let used = used + seen.iter().map(|one| unread(one)).sum::<u64>();
         let progress = |one: &Placement| {
-            let written = usual.written_in(began.0 - one.since.0).min(u64::from(u32::MAX));
+            let written = usual.output_tokens_after(began.0 - one.since.0).min(u64::from(u32::MAX));
             (one.output_tokens.saturating_sub(written), one.prompt_tokens + written)
         };
         let mut lives: Vec<(u64, u64)> = seen.iter().map(|one| progress(one)).collect();
         let expected: u64 = lives.iter().map(|(left, size)| left + size).sum();
         let answers: u64 = seen.iter().map(|one| one.output_tokens).sum();
-        let until_an_end = part(answers, LATE_ANSWERS, seen.len() as u64).min(answers / 4);
+        let until_an_end = scale(answers, HEADROOM_RESPONSES, seen.len() as u64).min(answers / 4);
         let needed = used + growth(&mut lives, used).max(until_an_end);
         for one in seen {
             let (left, size) = progress(one);
-            one.held_tokens = part(left + size, needed.min(expected), expected);
+            one.held_tokens = scale(left + size, needed.min(expected), expected);
         }
         self.other_tokens = needed.saturating_sub(expected);
         self.held_tokens = self.placements.values().map(|one| one.held_tokens).sum();
@@ -300,12 +306,12 @@ fn growth(lives: &mut [(u64, u64)], used: u64) -> u64 {
     let mut peak = 0;
     for (ended, &(left, size)) in lives.iter().enumerate() {
         peak = peak.max((left * (lives.len() - ended) as u64).saturating_sub(freed));
-        freed += part(size, used.min(all), all);
+        freed += scale(size, used.min(all), all);
     }
     peak
 }
 
 /// Returns `units` scaled by the fraction `some / all`.
-fn part(units: u64, some: u64, all: u64) -> u64 {
+fn scale(units: u64, some: u64, all: u64) -> u64 {
     u64::try_from(u128::from(units) * u128::from(some) / u128::from(all.max(1))).unwrap_or(u64::MAX)
 }

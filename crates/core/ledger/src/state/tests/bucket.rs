@@ -187,7 +187,7 @@ proptest! {
                 }
                 Event::GiveBack(share) => {
                     let units = part(share, bucket.outstanding);
-                    bucket.give_back(units);
+                    bucket.release(units);
                     Fact::Back(units)
                 }
                 Event::Burn(share) => {
@@ -213,7 +213,7 @@ proptest! {
             };
             history.facts.push((now, fact));
             let model = history.at(now);
-            prop_assert_eq!(bucket.breach(Rules::ALL), None);
+            prop_assert_eq!(bucket.invariant_violation(Rules::ALL), None);
             prop_assert_eq!(i128::from(bucket.level) - i128::from(bucket.debt), model.balance(), "{:?}", event);
             prop_assert!(bucket.level == 0 || bucket.debt == 0, "debt beside a level");
             prop_assert_eq!(i128::from(bucket.outstanding), model.out);
@@ -263,15 +263,15 @@ proptest! {
         for (gap, units) in steps {
             now.0 += gap;
             advance(&mut bucket, now);
-            if bucket.lets_through(units, Rules::ALL) {
+            if bucket.can_admit(units, Rules::ALL) {
                 bucket.lease(units);
-                prop_assert_eq!(bucket.breach(Rules::ALL), None);
+                prop_assert_eq!(bucket.invariant_violation(Rules::ALL), None);
                 bucket.spend(units);
                 admitted.push((now, units, false));
-            } else if let Some(at) = bucket.has(units, Rules::ALL).filter(|_| units <= limit.request_max()) {
+            } else if let Some(at) = bucket.admission_time(units, Rules::ALL).filter(|_| units <= limit.request_max()) {
                 prop_assert!(at > now, "it goes when it was said to");
                 advance(&mut bucket, at);
-                prop_assert!(bucket.lets_through(units, Rules::ALL));
+                prop_assert!(bucket.can_admit(units, Rules::ALL));
                 now = at;
             }
         }
@@ -288,7 +288,7 @@ proptest! {
         bucket.spend(bucket.outstanding);
         bucket.overrun(over);
         advance(&mut bucket, Stamp(gap));
-        match bucket.reaches(wanted) {
+        match bucket.refill_time(wanted) {
             Some(at) => {
                 prop_assert!(bucket.level_at(at) >= wanted);
                 prop_assert!(at == bucket.at || bucket.level_at(Stamp(at.0 - 1)) < wanted);
@@ -340,7 +340,7 @@ fn the_overflow_of_a_full_bucket_is_exact_however_often_it_is_queried() {
     let mut bucket = Bucket::new(limit, Stamp(7), 8);
     let mut told = 0;
     for look in 1..=600 {
-        let (lost, until) = bucket.lost_by(Stamp(7 + look * 100_000));
+        let (lost, until) = bucket.overflow_at(Stamp(7 + look * 100_000));
         if lost > told {
             bucket.advance(until, Rules::ALL);
             told = lost;

@@ -115,7 +115,7 @@ fn take(world: &mut World, model: &mut Model, step: Step) {
         }
         Step::AskProbe(node) => {
             world.asked += 1;
-            let incarnation = world.state.who(NodeId(node)).unwrap().incarnation;
+            let incarnation = world.state.lease_id(NodeId(node)).unwrap().incarnation;
             let id = ProbeId { node: NodeId(node), incarnation, number: world.asked };
             let granted = world.apply(Op::ProbeGrant { id, target: "t".into(), probe_us_max: PROBE_US_MAX });
             let due = matches!(model.open, Some(Some(since)) if now >= since + LIMITS.open_us);

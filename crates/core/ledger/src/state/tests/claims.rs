@@ -75,7 +75,7 @@ proptest! {
                 prop_assert_eq!(&applied.outcomes[0], &expected, "{:?}", step);
             }
             for key in 0..3 {
-                let told = state.claim_of(&[key; 16], Stamp(now)).map(|claim| (claim.request[0], claim.until.0));
+                let told = state.active_claim(&[key; 16], Stamp(now)).map(|claim| (claim.request[0], claim.until.0));
                 let known = standing(&model, key, now).map(|at| (model[at].1, model[at].2));
                 prop_assert_eq!(told, known);
             }

@@ -91,7 +91,7 @@ fn tenant() -> TenantLimits {
         concurrent: Some(6),
         quotas: Quotas::default()
             .with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(QUOTA)))
-            .with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(BUDGET))),
+            .with(QuotaWindow::Month.budget(), Some(QuotaLimit::hard(BUDGET))),
         ..TenantLimits::unlimited(scope, 1)
     }
 }
@@ -104,12 +104,12 @@ struct Hold {
 }
 
 /// The kinds of quota that the tenant has.
-const KINDS: [QuotaKind; 2] = [QuotaWindow::Day.tokens(), QuotaWindow::Month.money()];
+const KINDS: [QuotaKind; 2] = [QuotaWindow::Day.tokens(), QuotaWindow::Month.budget()];
 
 impl Hold {
     /// Returns the window and the units that the hold has in a quota.
-    fn of(&self, kind: QuotaKind) -> ((QuotaKind, u64), u64) {
-        ((kind, self.windows.of(kind)), kind.of(self.spend))
+    fn quota_units(&self, kind: QuotaKind) -> ((QuotaKind, u64), u64) {
+        ((kind, self.windows.get(kind)), kind.units(self.spend))
     }
 }
 
@@ -209,13 +209,14 @@ impl History {
         self.lives += 1;
         let outcome = self.apply(Op::NodeUp { node: NodeId(node as u64), boot_id, life: self.lives });
         assert!(matches!(outcome, Outcome::Up(_)));
-        self.nodes[node] = Node::new(self.state.who(NodeId(node as u64)).unwrap());
+        self.nodes[node] = Node::new(self.state.lease_id(NodeId(node as u64)).unwrap());
     }
 
     /// Returns whether the node's lease is valid, as a lease holder with a perfect clock would determine.
     fn leased(&self, node: usize) -> bool {
         let who = self.nodes[node].who;
-        self.state.who(who.node) == Some(who) && self.now.0 < self.state.node(who.node).unwrap().renewed().0 + LEASE_US
+        self.state.lease_id(who.node) == Some(who)
+            && self.now.0 < self.state.node(who.node).unwrap().renewed_at().0 + LEASE_US
     }
 
     fn step(&mut self, step: &Step) {
@@ -281,7 +282,7 @@ impl History {
         let limits = TenantLimits { version: self.versions, ..tenant() };
         assert_eq!(self.apply(Op::SetTenant { limits }), Outcome::Done);
         assert_eq!(self.apply(Op::SetTenant { limits: tenant() }), Outcome::Nothing);
-        assert_eq!(self.state.limits_of(limits.scope), Some(limits));
+        assert_eq!(self.state.tenant_limits(limits.scope), Some(limits));
     }
 
     fn revoke(&mut self, key: u8, days: u64) {
@@ -346,7 +347,7 @@ impl History {
         let outcome = self.apply(Op::Contact { who, report: report.clone() });
         assert_eq!(apply_in_parts(&mut told_in_parts, self.now, who, report.clone()), outcome);
         assert_eq!(State { at: self.state.at, ..told_in_parts }, self.state, "in parts it says the same");
-        if self.state.who(who.node).is_some_and(|now| life(now) == life(who)) {
+        if self.state.lease_id(who.node).is_some_and(|now| life(now) == life(who)) {
             for end in &report.ends {
                 // Only the first report of a reservation's end counts (L6).
                 let Some(hold) = self.open.remove(&(life(who), end.seq)) else { continue };
@@ -382,16 +383,16 @@ impl History {
 
     fn charge(&mut self, hold: Hold, used: Spend) {
         for kind in KINDS {
-            let (window, held) = hold.of(kind);
+            let (window, held) = hold.quota_units(kind);
             let (sum, overrun) = self.used.entry(window).or_default();
-            *sum += kind.of(used);
-            *overrun += kind.of(used).saturating_sub(held);
+            *sum += kind.units(used);
+            *overrun += kind.units(used).saturating_sub(held);
         }
     }
 
     /// Returns whether any of the hold's quota windows is the current or the previous window.
     fn is_open(&self, hold: Hold) -> bool {
-        KINDS.into_iter().any(|kind| hold.windows.of(kind) + 1 >= self.state.windows().of(kind))
+        KINDS.into_iter().any(|kind| hold.windows.get(kind) + 1 >= self.state.windows().get(kind))
     }
 
     fn roll(&mut self) {
@@ -422,16 +423,16 @@ impl History {
         assert_eq!(self.apply(op.clone()), Outcome::Done);
         assert_eq!(self.apply(op), Outcome::Nothing, "a correction counts once");
         for kind in KINDS {
-            let (window, held) = hold.of(kind);
+            let (window, held) = hold.quota_units(kind);
             if let Some((sum, _)) = self.used.get_mut(&window) {
-                *sum -= held.saturating_sub(kind.of(priced(tokens)));
+                *sum -= held.saturating_sub(kind.units(priced(tokens)));
             }
         }
     }
 
     /// Checks the invariants that must hold after every entry.
     fn check(&self) -> Result<(), TestCaseError> {
-        prop_assert_eq!(self.state.breach(), None);
+        prop_assert_eq!(self.state.invariant_violation(), None);
         let pool = &self.state.pools[&POOL];
         prop_assert_eq!(&pool.frozen, &None);
         // The bucket's outstanding total equals the sum over all leases and unstarted reservations.
@@ -442,8 +443,8 @@ impl History {
             permits: sum.permits + amounts.permits,
             ..Amounts::default()
         });
-        let leased: u64 = pool.leases.values().map(|lease| lease.tokens.out()).sum();
-        let calls: u64 = pool.leases.values().map(|lease| lease.requests.out()).sum();
+        let leased: u64 = pool.leases.values().map(|lease| lease.tokens.outstanding()).sum();
+        let calls: u64 = pool.leases.values().map(|lease| lease.requests.outstanding()).sum();
         prop_assert_eq!(pool.tokens.as_ref().map(|bucket| bucket.outstanding), Some(leased + attached.tokens));
         prop_assert_eq!(pool.requests.as_ref().map(|bucket| bucket.outstanding), Some(calls + attached.requests));
         prop_assert_eq!(pool.attached_permits, attached.permits);
@@ -461,8 +462,12 @@ impl History {
             let mut row = row.unwrap_or_else(|| crate::state::quota::Quota::new(kind, windows));
             row.roll(windows);
             for (window, back) in [(row.now, 0), (row.last, 1)] {
-                let key = (kind, windows.of(kind) - back);
-                let pending = self.open.values().filter(|hold| hold.of(kind).0 == key).map(|hold| hold.of(kind).1);
+                let key = (kind, windows.get(kind) - back);
+                let pending = self
+                    .open
+                    .values()
+                    .filter(|hold| hold.quota_units(kind).0 == key)
+                    .map(|hold| hold.quota_units(kind).1);
                 let (used, overrun) = self.used.get(&key).copied().unwrap_or_default();
                 prop_assert_eq!((window.used, window.pending), (used, pending.sum::<u64>()), "{:?}", key);
                 prop_assert!(window.used + window.pending <= limit.most + overrun, "L4");
@@ -488,7 +493,7 @@ impl History {
 
 /// Applies a report one item at a time, each in a separate entry. Returns the last outcome.
 fn apply_in_parts(state: &mut State, now: Stamp, who: LeaseId, report: Report) -> Outcome {
-    if let Some((first, second)) = report.clone().halves() {
+    if let Some((first, second)) = report.clone().split() {
         apply_in_parts(state, now, who, first);
         return apply_in_parts(state, now, who, second);
     }

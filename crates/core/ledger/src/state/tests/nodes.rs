@@ -2,7 +2,7 @@
 //! messages so that a test can deliver them in any order.
 
 use super::histories::priced;
-use crate::entry::{Amounts, End, Hold, LeaseId, PoolReport, RateReport, Refund, Report};
+use crate::entry::{Amounts, Hold, LeaseId, PoolReport, RateReport, Refund, Report, ReservationEnd};
 use crate::model::{ByRate, Epoch, PoolId};
 use crate::time::Stamp;
 use std::collections::BTreeMap;
@@ -49,13 +49,13 @@ impl Node {
     }
 
     pub(super) fn granted(&mut self, amounts: Amounts) {
-        self.granted = self.granted.with(amounts, |known, more| known + more);
+        self.granted = self.granted.zip_with(amounts, |known, more| known + more);
     }
 
     pub(super) fn covers(&self, cost: Amounts) -> bool {
         let in_use = Amounts { permits: self.permits_in_use() as u64, ..self.spent };
-        let free = self.granted.with(in_use, |granted, used| granted - used);
-        cost.is_within(free.with(self.returned, |free, returned| free - returned))
+        let free = self.granted.zip_with(in_use, |granted, used| granted - used);
+        cost.is_within(free.zip_with(self.returned, |free, returned| free - returned))
     }
 
     pub(super) fn permits_in_use(&self) -> usize {
@@ -68,7 +68,7 @@ impl Node {
             self.granted(run.cost);
             self.absorbed.push(seq);
         }
-        self.spent = self.spent.with(Amounts { permits: 0, ..run.cost }, |known, more| known + more);
+        self.spent = self.spent.zip_with(Amounts { permits: 0, ..run.cost }, |known, more| known + more);
         self.running.push((self.who.epoch, run));
     }
 
@@ -107,7 +107,7 @@ impl Node {
 
     pub(super) fn give_back_all(&mut self) {
         let in_use = Amounts { permits: self.permits_in_use() as u64, ..self.spent };
-        self.returned = self.granted.with(in_use, |granted, used| granted - used);
+        self.returned = self.granted.zip_with(in_use, |granted, used| granted - used);
     }
 
     /// Creates a message that contains the node's complete report.
@@ -128,7 +128,8 @@ impl Node {
             refunds: self.refunds.iter().map(refund).collect(),
             oldest_slot: oldest.unwrap_or(now_slot).min(now_slot),
         }];
-        let ends = self.ends.iter().map(|&(seq, used)| End { seq, used: used.map(priced), requests: 0 }).collect();
+        let ends =
+            self.ends.iter().map(|&(seq, used)| ReservationEnd { seq, used: used.map(priced), requests: 0 }).collect();
         self.sent.push((self.who, Report { pools, absorbed: self.absorbed.clone(), ends, ..Report::default() }));
     }
 

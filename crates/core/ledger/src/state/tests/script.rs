@@ -35,8 +35,8 @@
 mod show;
 
 use crate::entry::{
-    Amounts, Effect, End, Entry, LeaseId, LogPos, Op, Outcome, PoolReport, ProbeId, ProviderReport, Refund, Report,
-    Retry, SessionStart, SliceReduction,
+    Amounts, Effect, Entry, LeaseId, LogPos, Op, Outcome, PoolReport, ProbeId, ProviderReport, Refund, Report,
+    ReservationEnd, Retry, SessionStart, SliceReduction,
 };
 use crate::model::{
     BucketLimit, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, LocalClock,
@@ -80,7 +80,7 @@ impl Script {
         let mut output = String::new();
         for line in commands.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
             self.line(line, &mut output);
-            if let Some(why) = self.state.breach() {
+            if let Some(why) = self.state.invariant_violation() {
                 writeln!(output, "BREACH {why}").unwrap();
             }
         }
@@ -367,7 +367,7 @@ impl Script {
     /// Parses a lease ID. The incarnation and epoch default to the node's current values.
     fn who(&self, words: &mut Words<'_>) -> LeaseId {
         let node = NodeId(number(words));
-        let mut who = self.state.who(node).unwrap_or(LeaseId { node, ..LeaseId::default() });
+        let mut who = self.state.lease_id(node).unwrap_or(LeaseId { node, ..LeaseId::default() });
         if let Some(epoch) = after(words, "epoch") {
             who.epoch = Epoch(epoch.parse().unwrap());
         }
@@ -458,7 +458,7 @@ fn bucket_limit(words: &mut Words<'_>) -> BucketLimit {
     BucketLimit { rate, burst: after(words, "burst").unwrap().parse().unwrap() }
 }
 
-fn show_end(end: &str) -> End {
+fn show_end(end: &str) -> ReservationEnd {
     let mut parts = end.split(':');
     let seq = parts.next().unwrap().parse().unwrap();
     let tokens = parts.next().unwrap();
@@ -466,7 +466,7 @@ fn show_end(end: &str) -> End {
     let cost_nano_usd = next();
     let requests = next();
     let used = || Spend { cost_nano_usd, ..Spend::tokens(tokens.parse().unwrap()) };
-    End { seq, used: (tokens != "void").then(used), requests }
+    ReservationEnd { seq, used: (tokens != "void").then(used), requests }
 }
 
 /// Parses a slice's new maximum size and its overrun.

@@ -79,7 +79,7 @@ impl World {
     }
 
     fn contact(&mut self, node: usize, report: Report) {
-        let who = self.state.who(NodeId(node as u64)).unwrap();
+        let who = self.state.lease_id(NodeId(node as u64)).unwrap();
         self.apply(Op::Contact { who, report });
     }
 
@@ -106,7 +106,7 @@ impl World {
                 self.apply(Op::SetMode { pool: "gpt".into(), mode, share_percent: 0, owners });
             }
             Step::Grant(node, tokens) => {
-                let who = self.state.who(NodeId(node as u64)).unwrap();
+                let who = self.state.lease_id(NodeId(node as u64)).unwrap();
                 let amounts = Amounts { tokens, requests: 0, permits: tokens % 3, ..Amounts::default() };
                 self.apply(Op::Grant { who, pool: POOL, amounts });
             }
@@ -137,7 +137,7 @@ impl World {
     }
 
     fn check(&self) {
-        assert_eq!(self.state.breach(), None);
+        assert_eq!(self.state.invariant_violation(), None);
         let pool = &self.state.pools[&POOL];
         let owned = |part: fn(&PoolLimits) -> Option<u64>| {
             let owned = self.disks.iter().filter_map(|(share, _)| share.as_ref());

@@ -1,7 +1,7 @@
 //! Tests of quota slices against a simple additive model. The used, reserved and free amounts add up to the quota, even
 //! if messages are lost or duplicated.
 
-use crate::entry::{End, Entry, LogPos, Op, Outcome, Report, SliceReduction};
+use crate::entry::{Entry, LogPos, Op, Outcome, Report, ReservationEnd, SliceReduction};
 use crate::model::{CallerAmounts, NodeId, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, Spend, TenantLimits};
 use crate::rules::Rules;
 use crate::state::State;
@@ -34,7 +34,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-struct Beside {
+struct SliceHarness {
     state: State,
     index: u64,
     seq: u64,
@@ -46,7 +46,7 @@ struct Beside {
     last: Option<Op>,
 }
 
-impl Beside {
+impl SliceHarness {
     fn new() -> Self {
         let quotas = Quotas::default().with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(MOST)));
         let scope = Scope { kind: ScopeKind::Key, id: [1; 16] };
@@ -71,7 +71,7 @@ impl Beside {
     }
 
     fn report(&mut self, node: u64, report: Report) {
-        let op = Op::Contact { who: self.state.who(NodeId(node)).unwrap(), report };
+        let op = Op::Contact { who: self.state.lease_id(NodeId(node)).unwrap(), report };
         self.last = Some(op.clone());
         self.apply(op);
     }
@@ -81,7 +81,7 @@ impl Beside {
         match *step {
             Step::Lend(node, units) => {
                 self.seq += 1;
-                let who = self.state.who(NodeId(node)).unwrap();
+                let who = self.state.lease_id(NodeId(node)).unwrap();
                 let tenants = [self.limits].into();
                 let outcome =
                     self.apply(Op::Lend { who, seq: self.seq, amounts: CallerAmounts::tokens(units), tenants });
@@ -106,7 +106,7 @@ impl Beside {
                 self.report(
                     node,
                     Report {
-                        ends: vec![End { seq, used: Some(Spend::tokens(used)), requests: 0 }],
+                        ends: vec![ReservationEnd { seq, used: Some(Spend::tokens(used)), requests: 0 }],
                         ..Report::default()
                     },
                 );
@@ -134,7 +134,7 @@ impl Beside {
 proptest! {
     #[test]
     fn used_and_reserved_units_match_an_additive_model(steps in prop::collection::vec(step(), 1..60)) {
-        let mut beside = Beside::new();
+        let mut beside = SliceHarness::new();
         for step in &steps {
             beside.step(step);
             beside.assert_same();

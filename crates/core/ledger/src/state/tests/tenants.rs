@@ -1,7 +1,7 @@
 //! Tests of tenant limits when rows are removed and created again. Usage that a row no longer records must not be
 //! refunded.
 
-use crate::entry::{End, Entry, LogPos, Op, Outcome, Report};
+use crate::entry::{Entry, LogPos, Op, Outcome, Report, ReservationEnd};
 use crate::model::{
     BucketLimit, NodeId, PoolId, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend,
     TenantLimits,
@@ -34,20 +34,22 @@ impl Ledger {
         self.index += 1;
         let at = LogPos { term: 1, index: self.index };
         let mut applied = self.state.apply(at, &Entry { proposer_term: 1, stamp: Stamp(at_us), ops: vec![op] });
-        assert_eq!(self.state.breach(), None);
+        assert_eq!(self.state.invariant_violation(), None);
         applied.outcomes.remove(0)
     }
 
     fn reserve(&mut self, at_us: u64, seq: u64, tokens: u64, limits: TenantLimits) -> bool {
-        let who = self.state.who(NodeId(1)).unwrap();
+        let who = self.state.lease_id(NodeId(1)).unwrap();
         let op = Op::Reserve { who, seq, pool: PoolId(0), spend: Spend::tokens(tokens), tenants: Arc::from([limits]) };
         matches!(self.apply(at_us, op), Outcome::Reserved(_))
     }
 
     fn end(&mut self, at_us: u64, seq: u64, used: Option<u64>) {
-        let who = self.state.who(NodeId(1)).unwrap();
-        let report =
-            Report { ends: vec![End { seq, used: used.map(Spend::tokens), requests: 0 }], ..Report::default() };
+        let who = self.state.lease_id(NodeId(1)).unwrap();
+        let report = Report {
+            ends: vec![ReservationEnd { seq, used: used.map(Spend::tokens), requests: 0 }],
+            ..Report::default()
+        };
         assert_eq!(self.apply(at_us, Op::Contact { who, report }), Outcome::Done);
     }
 }
@@ -99,7 +101,7 @@ fn a_rejection_charges_no_tenant() {
         ..tenant(1, Some(LIMIT))
     };
     let reserve = |ledger: &mut Ledger, seq, tokens| {
-        let who = ledger.state.who(NodeId(1)).unwrap();
+        let who = ledger.state.lease_id(NodeId(1)).unwrap();
         let op =
             Op::Reserve { who, seq, pool: PoolId(0), spend: Spend::tokens(tokens), tenants: Arc::from([rich, poor]) };
         ledger.apply(0, op)

@@ -44,7 +44,7 @@ impl Ledger {
         let entry = Entry { proposer_term: 1, stamp: Stamp(0), ops: vec![op] };
         let mut applied = self.state.apply(at, &entry);
         self.log.push((at, entry));
-        assert_eq!(self.state.breach(), None);
+        assert_eq!(self.state.invariant_violation(), None);
         applied.outcomes.remove(0)
     }
 
@@ -87,12 +87,12 @@ impl Ledger {
 
     /// Returns the key's effective requests per minute, regardless of the copy of the limits that its node has.
     fn key(&self) -> u64 {
-        let limits = self.state.limits_of(KEY).unwrap();
+        let limits = self.state.tenant_limits(KEY).unwrap();
         limits.requests.map_or(0, |limit| limit.rate.units)
     }
 
     fn reserve(&mut self, seq: u64, limits: TenantLimits) -> Outcome {
-        let who = self.state.who(NodeId(1)).unwrap();
+        let who = self.state.lease_id(NodeId(1)).unwrap();
         self.apply(Op::Reserve { who, seq, pool: PoolId(0), spend: Spend::tokens(1), tenants: Arc::from([limits]) })
     }
 
@@ -211,7 +211,7 @@ fn a_node_with_stale_key_limits_is_held_to_the_scheduled_limits() {
     ledger.show(&[]);
     // The node sends a slightly outdated copy of the limits.
     let late = ledger.log.len() as u64;
-    let late = TenantLimits { requests: rate(1), ..key(3, None).of_change(late.min(2)) };
+    let late = TenantLimits { requests: rate(1), ..key(3, None).with_schedule_version(late.min(2)) };
     assert!(matches!(ledger.reserve(4, late), Outcome::Reserved(_)));
     ledger.change(TimeRuleChange::Remove("night".into()));
     assert!(matches!(ledger.reserve(5, late), Outcome::Reserved(_)));
@@ -229,10 +229,10 @@ fn base_key_limits_may_change_under_a_rule_and_manual_ones_apply_immediately() {
     let own = TenantLimits { quotas, ..key(3, rate(30)) };
     ledger.set("night", vec![(of_key.clone(), TimedValue::Requests(rate(600))), (of_key.clone(), quota)], vec![own]);
     ledger.show(&["night"]);
-    let quota = ledger.state.limits_of(KEY).unwrap().quotas.get(QuotaWindow::Day.tokens());
+    let quota = ledger.state.tenant_limits(KEY).unwrap().quotas.get(QuotaWindow::Day.tokens());
     assert_eq!(quota, Some(QuotaLimit { most: 50, soft: true }), "it warns as before");
     ledger.apply(Op::SetTenant { limits: TenantLimits { concurrent: Some(2), ..key(4, rate(30)) } });
-    assert_eq!((ledger.key(), ledger.state.limits_of(KEY).unwrap().concurrent), (600, Some(2)));
+    assert_eq!((ledger.key(), ledger.state.tenant_limits(KEY).unwrap().concurrent), (600, Some(2)));
     ledger.by_hand(of_key.clone(), TimedKind::Requests, false, Some(key(5, rate(40))));
     assert_eq!(ledger.key(), 40);
     ledger.show(&[]);
@@ -266,7 +266,7 @@ fn schedules_are_in_snapshots_of_their_level_and_in_digests_when_present() {
     let after = State { at: before.at, ..ledger.state };
     assert_ne!(before.digest(), after.digest());
     let stored = |form, state: &State| {
-        form::within(form, || bincode::serde::encode_to_vec(state, bincode::config::standard()).unwrap())
+        form::with_format(form, || bincode::serde::encode_to_vec(state, bincode::config::standard()).unwrap())
     };
     assert_eq!(stored(1, &before), stored(1, &after));
     assert_ne!(stored(2, &before), stored(2, &after));

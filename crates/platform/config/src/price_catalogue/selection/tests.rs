@@ -16,7 +16,7 @@ const FILE: &str = r#"{
 
 fn selected(served: Value) -> Selection {
     let served: Vec<ServedModel> = serde_json::from_value(served).unwrap();
-    Selection::of_served(&Catalogue::of(FILE).unwrap(), &served).unwrap()
+    Selection::for_served(&Catalogue::parse(FILE).unwrap(), &served).unwrap()
 }
 
 fn served(model: &str, upstreams: &[(Option<&str>, &str)]) -> Value {
@@ -61,7 +61,7 @@ fn a_pattern_selects_all_matches_and_an_explicit_model_overrides_it() {
 
 #[test]
 fn all_models_keep_their_names() {
-    let selection = Selection::of_all(&Catalogue::of(FILE).unwrap()).unwrap();
+    let selection = Selection::for_all(&Catalogue::parse(FILE).unwrap()).unwrap();
     let names: Vec<&str> = selection.prices.keys().map(String::as_str).collect();
     let expected =
         ["azure/gpt-6", "deepseek/deepseek-chat", "gemini-4", "gemini/gemini-4", "gpt-6", "gpt-6-mini", "gpt-6-nano"];

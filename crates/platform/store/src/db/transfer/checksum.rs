@@ -1,25 +1,25 @@
 //! Verifies a copied table by comparing row counts and checksums in both databases.
 
-use super::{NotMoved, cells, selected};
+use super::{TransferError, cells, select_query};
 use crate::db::sql::{Row, Value};
 use crate::db::tables::Column;
-use crate::db::transaction::Change;
+use crate::db::transaction::DbTransaction;
 use sha2::{Digest, Sha256};
 
 /// Verifies that a table is identical in both databases, and returns its row count.
 pub(super) async fn verify_table(
-    from: &mut Change,
-    to: &mut Change,
+    from: &mut DbTransaction,
+    to: &mut DbTransaction,
     table: &'static str,
     columns: &[Column],
-) -> Result<u64, NotMoved> {
+) -> Result<u64, TransferError> {
     let ((sent, sum), (arrived, other)) =
         tokio::try_join!(checksum(from, table, columns), checksum(to, table, columns))?;
-    if (sent, sum) == (arrived, other) { Ok(sent) } else { Err(NotMoved::Differs { table, sent, arrived }) }
+    if (sent, sum) == (arrived, other) { Ok(sent) } else { Err(TransferError::Differs { table, sent, arrived }) }
 }
 
 /// Returns the row count of a table and the sum of its row hashes, which does not depend on row order.
-async fn checksum(change: &mut Change, table: &str, columns: &[Column]) -> Result<(u64, u128), sqlx::Error> {
+async fn checksum(change: &mut DbTransaction, table: &str, columns: &[Column]) -> Result<(u64, u128), sqlx::Error> {
     let mut count = 0;
     let mut sum = 0_u128;
     let mut unreadable = None;
@@ -30,7 +30,7 @@ async fn checksum(change: &mut Change, table: &str, columns: &[Column]) -> Resul
         }
         Err(error) => unreadable = Some(error),
     };
-    change.each(selected(table, columns, None), each).await?;
+    change.for_each_row(select_query(table, columns, None), each).await?;
     unreadable.map_or(Ok((count, sum)), Err)
 }
 

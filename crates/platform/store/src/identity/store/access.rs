@@ -2,7 +2,7 @@
 
 use super::keys::keys_where;
 use super::{Store, StoreError, rows};
-use crate::db::sql::{sql, sql_of};
+use crate::db::sql::{dynamic_sql, sql};
 use crate::identity::access::UserTies;
 use crate::identity::key::{Key, hashed_origin};
 use ledger::model::{Priority, ScopeKind};
@@ -15,32 +15,34 @@ const SCAN_PAGE: u64 = 1_000;
 
 const IS_ADMIN: &str = "u.role IN ('root_admin', 'gateway_admin') AND u.disabled_at IS NULL";
 /// The teams of the user `u`.
-const TEAMS_OF_USER: &str = "SELECT u.team_id UNION SELECT team_id FROM more_teams WHERE user_id = u.id \
+const USER_TEAMS_SQL: &str = "SELECT u.team_id UNION SELECT team_id FROM more_teams WHERE user_id = u.id \
                              UNION SELECT team_id FROM api_keys WHERE user_id = u.id AND revoked_at IS NULL";
 
 impl Store {
     pub(in crate::identity) async fn user_ties(&self, user: [u8; 16]) -> Result<UserTies, StoreError> {
-        let query = sql_of(format!(
-            "SELECT t.id FROM users AS u JOIN teams AS t ON t.id IN ({TEAMS_OF_USER}) WHERE u.id = $1 AND t.disabled_at IS NULL"
+        let query = dynamic_sql(format!(
+            "SELECT t.id FROM users AS u JOIN teams AS t ON t.id IN ({USER_TEAMS_SQL}) WHERE u.id = $1 AND t.disabled_at IS NULL"
         ));
-        let teams = self.all(query.bind(user)).await?.iter().map(|row| row.bytes("id")).collect::<Result<_, _>>()?;
+        let teams =
+            self.fetch_all(query.bind(user)).await?.iter().map(|row| row.bytes("id")).collect::<Result<_, _>>()?;
         let admin_key = sql("SELECT id FROM api_keys WHERE user_id = $1 AND revoked_at IS NULL \
                              AND coalesce(creator_role, '') NOT IN ('team_lead', 'gateway_user') LIMIT 1");
-        Ok(UserTies { teams, has_admin_keys: self.database.first(admin_key.bind(user)).await?.is_some() })
+        Ok(UserTies { teams, has_admin_keys: self.database.fetch_optional(admin_key.bind(user)).await?.is_some() })
     }
 
     pub(in crate::identity) async fn team_has_admin(&self, team: [u8; 16]) -> Result<bool, StoreError> {
-        let query = sql_of(format!("SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({TEAMS_OF_USER}) LIMIT 1"));
-        Ok(self.database.first(query.bind(team)).await?.is_some())
+        let query =
+            dynamic_sql(format!("SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({USER_TEAMS_SQL}) LIMIT 1"));
+        Ok(self.database.fetch_optional(query.bind(team)).await?.is_some())
     }
 
     pub(in crate::identity) async fn profile_has_admin(&self, profile: &str) -> Result<bool, StoreError> {
-        let query = sql_of(format!(
+        let query = dynamic_sql(format!(
             "SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND (u.profile = $1 \
              OR EXISTS (SELECT 1 FROM api_keys WHERE user_id = u.id AND profile = $1 AND revoked_at IS NULL) \
-             OR EXISTS (SELECT 1 FROM teams AS t WHERE t.profile = $1 AND t.id IN ({TEAMS_OF_USER}))) LIMIT 1"
+             OR EXISTS (SELECT 1 FROM teams AS t WHERE t.profile = $1 AND t.id IN ({USER_TEAMS_SQL}))) LIMIT 1"
         ));
-        Ok(self.database.first(query.bind(profile)).await?.is_some())
+        Ok(self.database.fetch_optional(query.bind(profile)).await?.is_some())
     }
 
     pub(in crate::identity) async fn revoked_keys(
@@ -50,7 +52,7 @@ impl Store {
     ) -> Result<Vec<[u8; 16]>, StoreError> {
         let query = sql("SELECT id FROM api_keys WHERE user_id = $1 AND profile = $2 AND revoked_at IS NOT NULL \
                          ORDER BY revoked_at DESC LIMIT $3");
-        let rows = self.all(query.bind(user).bind(profile).bind(REVOKED_KEYS_MAX)).await?;
+        let rows = self.fetch_all(query.bind(user).bind(profile).bind(REVOKED_KEYS_MAX)).await?;
         rows.iter().map(|row| Ok(row.bytes("id")?)).collect()
     }
 
@@ -62,7 +64,7 @@ impl Store {
                 "id > $1 AND creator_role IS NULL AND revoked_at IS NULL AND disabled_at IS NULL \
                  AND (member_models IS NOT NULL AND models <> '[]' OR priority_ceiling < member_priority) ORDER BY id LIMIT $2",
             );
-            let page = self.all(query.bind(after).bind(SCAN_PAGE)).await?;
+            let page = self.fetch_all(query.bind(after).bind(SCAN_PAGE)).await?;
             let Some(last) = page.last() else { return Ok(found) };
             after = last.bytes("id")?;
             for row in &page {
@@ -77,11 +79,11 @@ impl Store {
             ScopeKind::Team => "SELECT origin FROM teams WHERE disabled_at IS NOT NULL AND origin IS NOT NULL",
             _ => "SELECT origin FROM users WHERE disabled_at IS NOT NULL AND origin IS NOT NULL",
         });
-        self.all(query).await?.iter().map(|row| Ok(hashed_origin(&row.text("origin")?))).collect()
+        self.fetch_all(query).await?.iter().map(|row| Ok(hashed_origin(&row.text("origin")?))).collect()
     }
 
     pub(in crate::identity) async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
         let query = sql("SELECT created_at FROM users WHERE creator_role IS NULL ORDER BY created_at LIMIT 1");
-        Ok(self.database.first(query).await?.is_some())
+        Ok(self.database.fetch_optional(query).await?.is_some())
     }
 }

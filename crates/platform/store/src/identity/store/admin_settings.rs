@@ -2,14 +2,14 @@
 
 use super::audit::Actor;
 use super::{StoreError, profiles};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
 use crate::identity::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
 use crate::identity::scopes::Role;
 
 /// Reads the settings from a row with the column `admin_settings`.
 pub(super) fn read(row: &Row, suspended_column: &str) -> Result<AdminSettings, StoreError> {
-    let is_suspended = row.optional_whole(suspended_column)?.is_some();
+    let is_suspended = row.optional_unsigned(suspended_column)?.is_some();
     AdminSettings::decode(row.optional_text("admin_settings")?.as_deref(), is_suspended)
 }
 
@@ -33,7 +33,7 @@ impl Update<'_> {
     /// Returns the settings after the change, or rejects a lead's change that loosens them.
     pub(super) async fn apply(
         self,
-        change: &mut Change,
+        change: &mut DbTransaction,
         actor: &Actor,
         is_set: impl Fn(&str) -> bool,
     ) -> Result<AdminSettings, StoreError> {
@@ -56,13 +56,13 @@ impl Update<'_> {
 
 /// Rejects moving a key away from a user who was removed. For a lead, also from a user whom an admin has restricted.
 pub(super) async fn check_key_leaves_user(
-    change: &mut Change,
+    change: &mut DbTransaction,
     user: [u8; 16],
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let query = sql("SELECT admin_settings, suspended_at, disabled_at FROM users WHERE id = $1").bind(user);
-    let Some(row) = change.first(query).await? else { return Ok(()) };
-    if row.optional_whole("disabled_at")?.is_some() {
+    let Some(row) = change.fetch_optional(query).await? else { return Ok(()) };
+    if row.optional_unsigned("disabled_at")?.is_some() {
         let problem = "This key is permanently disabled because its user was deleted. Create a new key.";
         return Err(StoreError::Conflict { field: "user", problem: problem.to_owned() });
     }

@@ -1,8 +1,8 @@
 //! The audit log. Each event is written in the same transaction as the change that it describes. No event contains a
 //! secret.
 
-use super::{PAGE, Store, StoreError, commit};
-use crate::db::Change;
+use super::{PAGE_SIZE, Store, StoreError, commit};
+use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::identity::key::parse_id;
 use crate::identity::scopes::Role;
@@ -119,8 +119,8 @@ pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
 }
 
 /// Writes an audit event in the transaction of the change.
-pub(super) async fn note(
-    change: &mut Change,
+pub(super) async fn record_event(
+    change: &mut DbTransaction,
     actor: &Actor,
     action: &str,
     target: Target<'_>,
@@ -128,7 +128,7 @@ pub(super) async fn note(
 ) -> Result<(), StoreError> {
     let id = target.id;
     // Never log the names of end users, because they could not be erased from logs later.
-    let is_named = parse_id(id).is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_named_person());
+    let is_named = parse_id(id).is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user());
     let name = if is_named { "" } else { target.name };
     insert(change, actor, action, target, detail).await?;
     tracing::info!(%actor, action, target_id = id, target_name = name, "changed");
@@ -136,7 +136,7 @@ pub(super) async fn note(
 }
 
 async fn insert(
-    change: &mut Change,
+    change: &mut DbTransaction,
     actor: &Actor,
     action: &str,
     target: Target<'_>,
@@ -157,7 +157,7 @@ async fn insert(
 
 /// A change that was made outside the database, in the ledger or the cluster.
 #[derive(Clone, Debug)]
-pub struct OutsideChange {
+pub struct ExternalChange {
     /// The actor that made the change.
     pub actor: Actor,
     /// The action, e.g. `quota.set`.
@@ -173,12 +173,12 @@ pub struct OutsideChange {
 impl Store {
     /// Returns the sequence number of the last audit event, whether it concerns a key, a user, a team or anything else.
     pub(in crate::identity) async fn last_change(&self) -> Result<u64, StoreError> {
-        let last = self.database.first(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
-        last.map_or(Ok(0), |row| Ok(row.whole("last")?))
+        let last = self.database.fetch_optional(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
+        last.map_or(Ok(0), |row| Ok(row.unsigned("last")?))
     }
 
     /// Writes an audit event for a change that was made outside the database.
-    pub(in crate::identity) async fn note(&self, event: &OutsideChange) -> Result<(), StoreError> {
+    pub(in crate::identity) async fn record_audit(&self, event: &ExternalChange) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
         let target = Target { kind: event.target_kind, id: &event.target_name, name: &event.target_name };
         insert(&mut change, &event.actor, &event.action, target, &event.detail).await?;
@@ -189,11 +189,11 @@ impl Store {
     pub(in crate::identity) async fn audit(&self, before: Option<u64>) -> Result<Vec<AuditEvent>, StoreError> {
         let query = sql("SELECT * FROM audit_events WHERE id < $1 ORDER BY id DESC LIMIT $2")
             .bind(before.unwrap_or(u64::MAX))
-            .bind(u64::from(PAGE));
+            .bind(u64::from(PAGE_SIZE));
         let read = |row: &crate::db::sql::Row| -> Result<AuditEvent, StoreError> {
             Ok(AuditEvent {
-                id: row.whole("id")?,
-                at: row.whole("at")?,
+                id: row.unsigned("id")?,
+                at: row.unsigned("at")?,
                 actor: row.text("actor")?,
                 action: row.text("action")?,
                 target_kind: row.text("target_kind")?,
@@ -203,6 +203,6 @@ impl Store {
                 detail: gateway_config::redact::json(serde_json::from_str(&row.text("detail")?).unwrap_or_default()),
             })
         };
-        self.all(query).await?.iter().map(read).collect()
+        self.fetch_all(query).await?.iter().map(read).collect()
     }
 }

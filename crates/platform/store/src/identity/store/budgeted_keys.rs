@@ -7,7 +7,7 @@ use ledger::model::{Scope, ScopeKind};
 use std::sync::Arc;
 
 /// The number of keys that one query reads.
-const PAGE: u64 = 1_000;
+const PAGE_SIZE: u64 = 1_000;
 
 /// The columns of a key, user or team that can hold a budget.
 const BUDGET_COLUMNS: [&str; 6] = [
@@ -44,8 +44,8 @@ impl Store {
         let mut found = Vec::new();
         let mut after = [0_u8; 16];
         while found.len() < most {
-            let query = keys_where(&condition).bind(after).bind(PAGE).bind(base::clock::wall_us());
-            let page = self.all(query.bind_all(owner.map(|owner| owner.id.into()))).await?;
+            let query = keys_where(&condition).bind(after).bind(PAGE_SIZE).bind(base::clock::wall_us());
+            let page = self.fetch_all(query.bind_all(owner.map(|owner| owner.id.into()))).await?;
             let Some(last) = page.last() else { break };
             after = last.bytes("id")?;
             let keys = page.iter().filter_map(|row| rows::key(row).ok()).map(|key| key.caller);

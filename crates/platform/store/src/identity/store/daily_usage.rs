@@ -2,12 +2,12 @@
 //! values never affect a request.
 
 use super::{Store, StoreError, commit};
-use crate::db::sql::{sql, sql_among};
+use crate::db::sql::{sql, sql_with_list};
 use std::collections::HashMap;
 
 /// A key's token usage for the day, as reported by the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DayUse {
+pub struct DailyUsage {
     /// The key's ID.
     pub key: [u8; 16],
     /// The number of tokens used.
@@ -19,23 +19,23 @@ pub struct DayUse {
 impl Store {
     /// Writes the values that differ from the database, and returns the number of keys updated. The reset time of a key
     /// without usage is ignored.
-    pub(in crate::identity) async fn note_day_use(&self, all: &[DayUse]) -> Result<usize, StoreError> {
+    pub(in crate::identity) async fn record_daily_usage(&self, all: &[DailyUsage]) -> Result<usize, StoreError> {
         if all.is_empty() {
             return Ok(0);
         }
         let text = "SELECT k.id, m.current_usage, m.reset_at FROM api_keys AS k \
                     JOIN token_metadata AS m ON m.token_hash = k.key_hash WHERE k.id IN ({})";
         let mut known = HashMap::with_capacity(all.len());
-        for row in self.all(sql_among(text, all.iter().map(|one| one.key))).await? {
+        for row in self.fetch_all(sql_with_list(text, all.iter().map(|one| one.key))).await? {
             let id: [u8; 16] = row.bytes("id")?;
-            known.insert(id, (row.whole("current_usage")?, row.optional_whole("reset_at")?));
+            known.insert(id, (row.unsigned("current_usage")?, row.optional_unsigned("reset_at")?));
         }
-        let is_other = |one: &&DayUse| {
+        let is_other = |one: &&DailyUsage| {
             known
                 .get(&one.key)
                 .is_some_and(|&(used, resets_at)| used != one.used || used > 0 && resets_at != Some(one.resets_at))
         };
-        let changed: Vec<&DayUse> = all.iter().filter(is_other).collect();
+        let changed: Vec<&DailyUsage> = all.iter().filter(is_other).collect();
         if changed.is_empty() {
             return Ok(0);
         }

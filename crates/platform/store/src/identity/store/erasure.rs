@@ -2,8 +2,8 @@
 
 use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, commit};
-use crate::db::Change;
-use crate::db::sql::{sql, sql_of};
+use crate::db::DbTransaction;
+use crate::db::sql::{dynamic_sql, sql};
 use crate::identity::key::hashed_origin;
 use crate::identity::owners::Owner;
 use serde_json::{Value, json};
@@ -11,16 +11,22 @@ use std::collections::BTreeSet;
 
 impl Store {
     /// Erases the personal data of a removed user.
-    pub(in crate::identity) async fn forget(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
+    pub(in crate::identity) async fn anonymize_user(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
         let user = person.scope.id;
         let id = hex::encode(person.scope.id);
         let left = format!("forgotten {}", &id[..12]);
         let mut change = self.begin().await?;
-        audit::note(&mut change, actor, "user.forget", Target { kind: "user", id: &id, name: &left }, &json!({}))
-            .await?;
+        audit::record_event(
+            &mut change,
+            actor,
+            "user.forget",
+            Target { kind: "user", id: &id, name: &left },
+            &json!({}),
+        )
+        .await?;
         let mut names = rename_in_audit(&mut change, "user", &id, &person.name, &left).await?;
         names.extend(person.email.clone());
-        if person.scope.is_named_person() {
+        if person.scope.is_end_user() {
             names.extend(person.name.rsplit_once(" (").map(|(said, _)| said.to_owned()));
         }
         // An origin can contain the email address. Its hash is enough to keep a later import from creating the user again.
@@ -29,7 +35,7 @@ impl Store {
             "UPDATE users SET name = $2, email = NULL, tag = NULL, origin = $3, origin_said = NULL WHERE id = $1";
         change.run(sql(clear).bind(user).bind(left.as_str()).bind(origin.as_deref())).await?;
         // Keys are often named after their owner.
-        for row in change.all(sql("SELECT id, name FROM api_keys WHERE user_id = $1").bind(user)).await? {
+        for row in change.fetch_all(sql("SELECT id, name FROM api_keys WHERE user_id = $1").bind(user)).await? {
             let key: [u8; 16] = row.bytes("id")?;
             let left = format!("{left} key {}", hex::encode(&key[..4]));
             rename_in_audit(&mut change, "key", &hex::encode(key), &row.text("name")?, &left).await?;
@@ -45,7 +51,7 @@ impl Store {
 /// Renames a user or a key in the audit events in which it is the target or the actor. Returns all names and email
 /// addresses that it has ever had.
 async fn rename_in_audit(
-    change: &mut Change,
+    change: &mut DbTransaction,
     kind: &str,
     id: &str,
     name: &str,
@@ -54,7 +60,7 @@ async fn rename_in_audit(
     let scope = format!("{kind}:{id}");
     let mut names = BTreeSet::from([name.to_owned()]);
     let events = sql("SELECT id, target_name, detail FROM audit_events WHERE target_id = $1 OR target_id = $2");
-    for row in change.all(events.bind(id).bind(scope.as_str())).await? {
+    for row in change.fetch_all(events.bind(id).bind(scope.as_str())).await? {
         names.insert(row.text("target_name")?);
         let mut detail: Value = serde_json::from_str(&row.text("detail")?).unwrap_or_default();
         for place in ["", "/before"] {
@@ -63,13 +69,15 @@ async fn rename_in_audit(
             fields.remove("tag");
         }
         let update = sql("UPDATE audit_events SET target_name = $2, detail = $3 WHERE id = $1");
-        change.run(update.bind(row.whole("id")?).bind(left).bind(detail.to_string().as_str())).await?;
+        change.run(update.bind(row.unsigned("id")?).bind(left).bind(detail.to_string().as_str())).await?;
     }
     names.retain(|name| !name.is_empty() && name != left && *name != scope);
     // Skip a name that now belongs to a different user or key.
     let table = if kind == "user" { "users" } else { "api_keys" };
     for name in &names {
-        let holders = change.all(sql_of(format!("SELECT id FROM {table} WHERE name = $1")).bind(name.as_str())).await?;
+        let holders = change
+            .fetch_all(dynamic_sql(format!("SELECT id FROM {table} WHERE name = $1")).bind(name.as_str()))
+            .await?;
         if !holders.is_empty()
             && holders.iter().all(|row| row.bytes::<16>("id").is_ok_and(|own| hex::encode(own) != id))
         {
@@ -88,7 +96,7 @@ async fn rename_in_audit(
 
 /// Replaces tags that equal the user's email address on any request, or the user's name on the user's own requests.
 async fn rename_tags(
-    change: &mut Change,
+    change: &mut DbTransaction,
     user: [u8; 16],
     names: &BTreeSet<String>,
     left: &str,
@@ -98,16 +106,17 @@ async fn rename_tags(
             "SELECT id, tag, user_id FROM usage_groups WHERE lower(tag) = lower($1) AND (user_id = $2 OR $1 LIKE '%@%')",
         );
         let mut done = BTreeSet::new();
-        for row in change.all(found.bind(name.as_str()).bind(user)).await? {
+        for row in change.fetch_all(found.bind(name.as_str()).bind(user)).await? {
             let tag = row.text("tag")?;
             if !done.insert(tag.clone()) {
                 continue;
             }
             // Each spelling gets a separate tag, because two aggregate rows must not end up with the same dimensions.
-            let new = format!("{left} tag {}", row.whole("id")?);
+            let new = format!("{left} tag {}", row.unsigned("id")?);
             for table in ["usage_groups", "usage_entries"] {
-                let update =
-                    sql_of(format!("UPDATE {table} SET tag = $3 WHERE tag = $1 AND (user_id = $2 OR $1 LIKE '%@%')"));
+                let update = dynamic_sql(format!(
+                    "UPDATE {table} SET tag = $3 WHERE tag = $1 AND (user_id = $2 OR $1 LIKE '%@%')"
+                ));
                 change.run(update.bind(tag.as_str()).bind(user).bind(new.as_str())).await?;
             }
         }

@@ -3,14 +3,14 @@
 use super::audit::Actor;
 use super::keys::{insert_key, replace_hash, update_key};
 use super::linking::{KnownUser, bind_subject, find_or_link, linked_user, retire_key};
-use super::owners::{in_the_way, insert, update};
+use super::owners::{conflicting_field, insert, update};
 use super::{Store, StoreError, commit, new_id, outbox, rows};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::{Query, Row, sql};
 use crate::identity::caller::Tier;
 use crate::identity::delegation::Delegation;
-use crate::identity::federated::{SignInRejection, Vouched};
-use crate::identity::key::{KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, fitting_name};
+use crate::identity::federated::{FederatedIdentity, SignInRejection};
+use crate::identity::key::{KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, sanitize_name};
 use crate::identity::owners::{MemberKeys, NewOwner, OwnerChange, OwnerRef};
 use crate::identity::scopes::{Role, RouteGroup, Scopes};
 use crate::identity::secret::KeyHash;
@@ -19,7 +19,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 /// The result of applying claims to a user.
-pub(super) enum Applied {
+pub(super) enum ClaimsOutcome {
     /// The user now matches the claims.
     Current([u8; 16]),
     /// The claims are older than the user's last change, so the user is unchanged.
@@ -30,16 +30,16 @@ pub(super) enum Applied {
 
 impl Store {
     /// Creates or updates the key that represents a subject's tokens. Returns whether the key or its user can have changed.
-    pub(in crate::identity) async fn vouch(&self, of: &Vouched) -> Result<bool, StoreError> {
-        match self.vouch_once(of).await {
+    pub(in crate::identity) async fn sync_claims(&self, of: &FederatedIdentity) -> Result<bool, StoreError> {
+        match self.try_sync_claims(of).await {
             // Another node made the change first, so retry.
-            Err(StoreError::Conflict { .. } | StoreError::Stale { .. }) => self.vouch_once(of).await,
+            Err(StoreError::Conflict { .. } | StoreError::Stale { .. }) => self.try_sync_claims(of).await,
             done => done,
         }
     }
 
-    async fn vouch_once(&self, of: &Vouched) -> Result<bool, StoreError> {
-        if let Some(row) = self.database.first(token_key(&of.hash())).await?
+    async fn try_sync_claims(&self, of: &FederatedIdentity) -> Result<bool, StoreError> {
+        if let Some(row) = self.database.fetch_optional(token_key(&of.hash())).await?
             && has_nothing_new(&row, of)?
         {
             return Ok(false);
@@ -47,7 +47,7 @@ impl Store {
         let actor = of.actor();
         let mut change = self.begin().await?;
         change.run(sql("UPDATE api_keys SET name = name WHERE key_hash = $1").bind(of.hash().0)).await?;
-        let mut known = change.first(token_key(&of.hash())).await?;
+        let mut known = change.fetch_optional(token_key(&of.hash())).await?;
         if known.as_ref().map_or(Ok(false), |row| has_nothing_new(row, of))? {
             return Ok(false);
         }
@@ -55,10 +55,10 @@ impl Store {
         let mut holder = TokenHolder::default();
         // Access tokens often omit the email address, and still belong to the user who has signed in with the same subject.
         if of.is_person || linked_user(&mut change, of).await?.is_some() {
-            holder.user = Some(match person(&mut change, of, &teams, &actor).await? {
-                Applied::Outdated(_) if known.as_ref().map_or(Ok(false), is_enabled)? => return Ok(false),
-                Applied::Current(user) | Applied::Outdated(user) => user,
-                Applied::NoTeam => {
+            holder.user = Some(match resolve_user(&mut change, of, &teams, &actor).await? {
+                ClaimsOutcome::Outdated(_) if known.as_ref().map_or(Ok(false), is_enabled)? => return Ok(false),
+                ClaimsOutcome::Current(user) | ClaimsOutcome::Outdated(user) => user,
+                ClaimsOutcome::NoTeam => {
                     commit(change).await?;
                     return Err(SignInRejection::NoTeam.into());
                 }
@@ -78,7 +78,7 @@ impl Store {
         }
         if known.is_none()
             && let Some(former) = of.former_hash()
-            && let Some(row) = change.first(token_key(&former)).await?
+            && let Some(row) = change.fetch_optional(token_key(&former)).await?
         {
             // The key keeps its limits and usage when its subject is read from another claim.
             replace_hash(&mut change, row.bytes("id")?, &of.hash(), &actor, "key.update").await?;
@@ -108,17 +108,17 @@ fn token_key(hash: &KeyHash) -> Query {
 }
 
 fn is_enabled(key: &Row) -> Result<bool, StoreError> {
-    Ok(key.optional_whole("disabled_at")?.is_none())
+    Ok(key.optional_unsigned("disabled_at")?.is_none())
 }
 
-fn has_same_claims(key: &Row, of: &Vouched) -> Result<bool, StoreError> {
-    Ok(key.optional_text("origin_said")?.is_some_and(|said| said == of.said()))
+fn has_same_claims(key: &Row, of: &FederatedIdentity) -> Result<bool, StoreError> {
+    Ok(key.optional_text("origin_said")?.is_some_and(|said| said == of.serialize_claims()))
 }
 
 /// Returns whether a token is older than the claims that its key reflects, or repeats them.
-fn has_nothing_new(key: &Row, of: &Vouched) -> Result<bool, StoreError> {
+fn has_nothing_new(key: &Row, of: &FederatedIdentity) -> Result<bool, StoreError> {
     Ok(is_enabled(key)?
-        && match of.age(key.optional_whole("claims_after")?.unwrap_or(0)) {
+        && match of.compare_time(key.optional_unsigned("claims_after")?.unwrap_or(0)) {
             Ordering::Less => true,
             Ordering::Equal => has_same_claims(key, of)?,
             Ordering::Greater => false,
@@ -127,13 +127,13 @@ fn has_nothing_new(key: &Row, of: &Vouched) -> Result<bool, StoreError> {
 
 /// Creates or updates the key for a subject's tokens.
 async fn store_token_key(
-    change: &mut Change,
-    of: &Vouched,
+    change: &mut DbTransaction,
+    of: &FederatedIdentity,
     known: Option<&Row>,
     TokenHolder { user, team }: TokenHolder,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    let members = members_of(change, user, team).await?;
+    let members = member_settings(change, user, team).await?;
     let priority = of.priority().or(members.priority);
     let has_role = user.is_some() && of.role().is_some_and(|role| role != Role::GatewayUser);
     // A token cannot create keys, because they would outlive it.
@@ -157,7 +157,7 @@ async fn store_token_key(
         }
         None => {
             let id = new_id()?;
-            let name = free_name(change, &format!("{}: {}", of.issuer, of.name), id).await?;
+            let name = unused_name(change, &format!("{}: {}", of.issuer, of.name), id).await?;
             let delegation = sign_in_delegation(Delegation::default(), of.priority());
             let new =
                 NewKey { user, team, priority, scopes, profile: members.profile, delegation, ..NewKey::named(&name) };
@@ -169,7 +169,7 @@ async fn store_token_key(
         "UPDATE api_keys SET origin = $2, origin_said = $3, claims_after = coalesce($4, claims_after) WHERE id = $1",
     );
     let origin = format!("issuer:{}", of.issuer);
-    change.run(note.bind(id).bind(origin.as_str()).bind(of.said().as_str()).bind(of.issued_at_s)).await?;
+    change.run(note.bind(id).bind(origin.as_str()).bind(of.serialize_claims().as_str()).bind(of.issued_at_s)).await?;
     Ok(())
 }
 
@@ -184,21 +184,25 @@ pub(super) fn scopes(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreEr
 }
 
 /// Returns the IDs of the teams that the claims list, in the same order and without duplicates.
-pub(super) async fn teams(change: &mut Change, of: &Vouched, actor: &Actor) -> Result<Vec<[u8; 16]>, StoreError> {
+pub(super) async fn teams(
+    change: &mut DbTransaction,
+    of: &FederatedIdentity,
+    actor: &Actor,
+) -> Result<Vec<[u8; 16]>, StoreError> {
     let mut found = Vec::new();
     for name in &of.teams {
         // Keycloak sends the group `core` as the path `/core`. Earlier releases created the team `_core` for it.
-        let literal = fitting_name(name, NAME_CHARS_MAX);
-        let name = fitting_name(name.strip_prefix('/').unwrap_or(name), NAME_CHARS_MAX);
+        let literal = sanitize_name(name, NAME_CHARS_MAX);
+        let name = sanitize_name(name.strip_prefix('/').unwrap_or(name), NAME_CHARS_MAX);
         let known = sql(
             "SELECT id, disabled_at FROM teams WHERE name IN ($1, $2) ORDER BY CASE WHEN name = $1 THEN 0 ELSE 1 END",
         );
-        let id = match change.first(known.bind(literal.as_str()).bind(name.as_str())).await? {
-            Some(row) if row.optional_whole("disabled_at")?.is_none() => row.bytes("id")?,
+        let id = match change.fetch_optional(known.bind(literal.as_str()).bind(name.as_str())).await? {
+            Some(row) if row.optional_unsigned("disabled_at")?.is_none() => row.bytes("id")?,
             None if of.new_teams => {
                 let id = new_id()?;
                 let new = NewOwner { profile: of.team_profile.clone(), ..NewOwner::named(ScopeKind::Team, &name) };
-                insert(change, id, &new.checked()?, actor).await?;
+                insert(change, id, &new.validate()?, actor).await?;
                 id
             }
             // A removed team is never recreated automatically.
@@ -212,16 +216,16 @@ pub(super) async fn teams(change: &mut Change, of: &Vouched, actor: &Actor) -> R
 }
 
 /// Finds, links or creates the user for these claims, and applies their role and teams.
-pub(super) async fn person(
-    change: &mut Change,
-    of: &Vouched,
+pub(super) async fn resolve_user(
+    change: &mut DbTransaction,
+    of: &FederatedIdentity,
     teams: &[[u8; 16]],
     actor: &Actor,
-) -> Result<Applied, StoreError> {
+) -> Result<ClaimsOutcome, StoreError> {
     let known = find_or_link(change, of, teams, actor).await?;
-    let age = known.as_ref().map_or(Ordering::Greater, |user| of.age(user.claims_after));
+    let age = known.as_ref().map_or(Ordering::Greater, |user| of.compare_time(user.claims_after));
     if let Some(user) = known.as_ref().filter(|_| age == Ordering::Less) {
-        return Ok(Applied::Outdated(user.id));
+        return Ok(ClaimsOutcome::Outdated(user.id));
     }
     let had_role = known.as_ref().map_or(Role::GatewayUser, |user| user.role);
     let needs_team = matches!(of.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
@@ -235,7 +239,7 @@ pub(super) async fn person(
         }
         set_teams(change, user.id, teams).await?;
         advance_claims(change, user.id, of).await?;
-        return Ok(Applied::NoTeam);
+        return Ok(ClaimsOutcome::NoTeam);
     }
     let id = match known {
         Some(user) => {
@@ -248,12 +252,12 @@ pub(super) async fn person(
         set_teams(change, id, teams).await?;
     }
     advance_claims(change, id, of).await?;
-    Ok(Applied::Current(id))
+    Ok(ClaimsOutcome::Current(id))
 }
 
 async fn update_user(
-    change: &mut Change,
-    of: &Vouched,
+    change: &mut DbTransaction,
+    of: &FederatedIdentity,
     user: &KnownUser,
     teams: &[[u8; 16]],
     age: Ordering,
@@ -274,8 +278,8 @@ async fn update_user(
 }
 
 async fn create_user(
-    change: &mut Change,
-    of: &Vouched,
+    change: &mut DbTransaction,
+    of: &FederatedIdentity,
     teams: &[[u8; 16]],
     actor: &Actor,
 ) -> Result<[u8; 16], StoreError> {
@@ -285,29 +289,29 @@ async fn create_user(
         role: of.role().unwrap_or(Role::GatewayUser),
         team: teams.first().copied(),
         profile: of.user_profile.clone(),
-        ..NewOwner::named(ScopeKind::User, &fitting_name(&of.name, NAME_CHARS_MAX))
+        ..NewOwner::named(ScopeKind::User, &sanitize_name(&of.name, NAME_CHARS_MAX))
     };
     // A team lead can give a user any name, and must not be able to block a sign-in that way.
-    let unique = format!("{} {}", fitting_name(&of.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
-    for name in of.email.iter().map(|email| fitting_name(email, NAME_CHARS_MAX)).chain([unique]) {
-        if in_the_way(change, None, &new).await? == Some("name") {
+    let unique = format!("{} {}", sanitize_name(&of.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
+    for name in of.email.iter().map(|email| sanitize_name(email, NAME_CHARS_MAX)).chain([unique]) {
+        if conflicting_field(change, None, &new).await? == Some("name") {
             new.name = name;
         }
     }
-    insert(change, id, &new.checked()?, actor).await?;
+    insert(change, id, &new.validate()?, actor).await?;
     bind_subject(change, id, of).await?;
     Ok(id)
 }
 
 /// Stores the time of the claims, so that older tokens change nothing.
-async fn advance_claims(change: &mut Change, user: [u8; 16], of: &Vouched) -> Result<(), StoreError> {
+async fn advance_claims(change: &mut DbTransaction, user: [u8; 16], of: &FederatedIdentity) -> Result<(), StoreError> {
     let advance = sql("UPDATE users SET claims_after = $2 WHERE id = $1 AND coalesce(claims_after, 0) < $2");
     change.run(advance.bind(user).bind(of.issued_at_s.unwrap_or(0))).await?;
     Ok(())
 }
 
-async fn set_teams(change: &mut Change, user: [u8; 16], teams: &[[u8; 16]]) -> Result<(), StoreError> {
-    let had = change.all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
+async fn set_teams(change: &mut DbTransaction, user: [u8; 16], teams: &[[u8; 16]]) -> Result<(), StoreError> {
+    let had = change.fetch_all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
     let had: BTreeSet<[u8; 16]> = had.iter().map(|row| row.bytes("team_id")).collect::<Result<_, _>>()?;
     for team in teams {
         change.run(sql("INSERT INTO more_teams (user_id, team_id) VALUES ($1, $2)").bind(user).bind(*team)).await?;
@@ -319,25 +323,25 @@ async fn set_teams(change: &mut Change, user: [u8; 16], teams: &[[u8; 16]]) -> R
 }
 
 /// Returns the member key settings of the given team, or otherwise of the user's team.
-pub(super) async fn members_of(
-    change: &mut Change,
+pub(super) async fn member_settings(
+    change: &mut DbTransaction,
     user: Option<[u8; 16]>,
     team: Option<[u8; 16]>,
 ) -> Result<MemberKeys, StoreError> {
     let query = sql("SELECT member_profile, member_models, member_priority, member_keys FROM teams \
                      WHERE id = coalesce($1, (SELECT team_id FROM users WHERE id = $2))");
     change
-        .first(query.bind(team).bind(user))
+        .fetch_optional(query.bind(team).bind(user))
         .await?
         .map_or_else(|| Ok(MemberKeys::default()), |row| rows::members(&row))
 }
 
 /// Returns an unused key name. Appends part of the ID if another key already has the name.
-pub(super) async fn free_name(change: &mut Change, name: &str, id: [u8; 16]) -> Result<String, StoreError> {
-    let short = fitting_name(name, NAME_CHARS_MAX);
+pub(super) async fn unused_name(change: &mut DbTransaction, name: &str, id: [u8; 16]) -> Result<String, StoreError> {
+    let short = sanitize_name(name, NAME_CHARS_MAX);
     let taken = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(short.as_str());
-    Ok(match change.first(taken).await? {
+    Ok(match change.fetch_optional(taken).await? {
         None => short,
-        Some(_) => format!("{} {}", fitting_name(name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]),
+        Some(_) => format!("{} {}", sanitize_name(name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]),
     })
 }

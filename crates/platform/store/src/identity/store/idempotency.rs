@@ -4,22 +4,22 @@
 //! Stored results contain no secrets. A plaintext key appears only in the first response to its creator.
 
 use super::{Store, StoreError, commit};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use base::clock::wall_us;
 use sha2::{Digest, Sha256};
 
 /// The time for which a result is kept.
-const KEPT_US: u64 = 24 * 3_600 * 1_000_000;
+const RETENTION_US: u64 = 24 * 3_600 * 1_000_000;
 
 /// The identity of an idempotent request, as hashes of its idempotency key and its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Once {
+pub struct IdempotentRequest {
     key: [u8; 32],
     request: [u8; 32],
 }
 
-impl Once {
+impl IdempotentRequest {
     /// Identifies a caller's request under an idempotency key that the caller chose.
     pub fn new(caller: &str, key: &str, request: &[u8]) -> Self {
         let mut of_key = Sha256::new();
@@ -35,11 +35,14 @@ impl Store {
     ///
     /// # Errors
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request.
-    pub(in crate::identity) async fn done(&self, once: &Once) -> Result<Option<String>, StoreError> {
+    pub(in crate::identity) async fn find_completed(
+        &self,
+        once: &IdempotentRequest,
+    ) -> Result<Option<String>, StoreError> {
         let query = sql("SELECT request_hash, answer FROM idempotency WHERE key_hash = $1 AND created_at > $2")
             .bind(once.key)
-            .bind(wall_us().saturating_sub(KEPT_US));
-        let Some(row) = self.database.first(query).await? else { return Ok(None) };
+            .bind(wall_us().saturating_sub(RETENTION_US));
+        let Some(row) = self.database.fetch_optional(query).await? else { return Ok(None) };
         if row.bytes::<32>("request_hash")? != once.request {
             let problem = "This Idempotency-Key was already used for a different request. Use a new key.";
             return Err(StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() });
@@ -58,8 +61,8 @@ impl Store {
     /// # Errors
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request, or for a request with
     /// an unknown outcome.
-    pub(in crate::identity) async fn claim(&self, once: &Once) -> Result<bool, StoreError> {
-        if let Some(answer) = self.done(once).await? {
+    pub(in crate::identity) async fn claim(&self, once: &IdempotentRequest) -> Result<bool, StoreError> {
+        if let Some(answer) = self.find_completed(once).await? {
             let problem = "An earlier request with this Idempotency-Key has an unknown outcome. Check whether it took effect \
                  before you retry with a new key.";
             let unknown = StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() };
@@ -72,14 +75,14 @@ impl Store {
     }
 
     /// Marks a claimed request as completed.
-    pub(in crate::identity) async fn confirm(&self, once: &Once) -> Result<(), StoreError> {
+    pub(in crate::identity) async fn confirm(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
         let update = sql("UPDATE idempotency SET status = 200, answer = 'done' WHERE key_hash = $1");
         self.database.run(update.bind(once.key)).await?;
         Ok(())
     }
 
     /// Releases the claim on a request that had no effect.
-    pub(in crate::identity) async fn unclaim(&self, once: &Once) -> Result<(), StoreError> {
+    pub(in crate::identity) async fn unclaim(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
         self.database.run(sql("DELETE FROM idempotency WHERE key_hash = $1").bind(once.key)).await?;
         Ok(())
     }
@@ -87,16 +90,25 @@ impl Store {
 
 /// Records the ID of the created object in the transaction that creates it. If two requests race, the second waits for
 /// the first and then fails on the duplicate row.
-pub(super) async fn note(change: &mut Change, once: Option<&Once>, made: &str) -> Result<(), StoreError> {
+pub(super) async fn record_result(
+    change: &mut DbTransaction,
+    once: Option<&IdempotentRequest>,
+    made: &str,
+) -> Result<(), StoreError> {
     match once {
         Some(once) => insert(change, once, 201, made).await,
         None => Ok(()),
     }
 }
 
-async fn insert(change: &mut Change, once: &Once, status: u64, answer: &str) -> Result<(), StoreError> {
+async fn insert(
+    change: &mut DbTransaction,
+    once: &IdempotentRequest,
+    status: u64,
+    answer: &str,
+) -> Result<(), StoreError> {
     let now = wall_us();
-    let old = sql("DELETE FROM idempotency WHERE created_at <= $1").bind(now.saturating_sub(KEPT_US));
+    let old = sql("DELETE FROM idempotency WHERE created_at <= $1").bind(now.saturating_sub(RETENTION_US));
     change.run(old).await?;
     let insert = sql("INSERT INTO idempotency (key_hash, request_hash, status, answer, created_at) \
                       VALUES ($1, $2, $3, $4, $5) ON CONFLICT (key_hash) DO NOTHING")

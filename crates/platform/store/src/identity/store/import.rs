@@ -3,28 +3,28 @@
 
 use super::audit::Actor;
 use super::keys::{insert_key, update_key};
-use super::owners::{in_the_way, insert, update};
+use super::owners::{conflicting_field, insert, update};
 use super::{Store, StoreError, commit};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::identity::key::{KeyChange, KeyRef, NewKey, Source};
 use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::secret::KeyHash;
-use base::clock::{agreed_us, wall_us};
+use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::ScopeKind;
 
 /// One entry of an import.
 #[derive(Clone, Debug)]
-pub enum Taken {
+pub enum ImportEntry {
     /// A user or a team.
-    Owner(Box<TakenOwner>),
+    Owner(Box<ImportedOwner>),
     /// A key, which keeps its existing secret.
-    Key(Box<TakenKey>),
+    Key(Box<ImportedKey>),
 }
 
 /// A user or team to create or update in an import.
 #[derive(Clone, Debug)]
-pub struct TakenOwner {
+pub struct ImportedOwner {
     /// The kind of owner: a user or a team.
     pub kind: ScopeKind,
     /// The owner's ID. It is also set for a new owner, so that later entries can refer to the owner.
@@ -39,7 +39,7 @@ pub struct TakenOwner {
 
 /// A key to create or update in an import.
 #[derive(Clone, Debug)]
-pub struct TakenKey {
+pub struct ImportedKey {
     /// The key's ID. It is also set for a new key.
     pub id: [u8; 16],
     /// The hash of the secret and the display prefix. They are set only for a new key.
@@ -54,14 +54,14 @@ pub struct TakenKey {
 
 impl Store {
     /// Returns the external spend that has already been counted against a quota, as its period and amount.
-    pub(in crate::identity) async fn spent_elsewhere(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
+    pub(in crate::identity) async fn external_spend(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
         let query = sql("SELECT period, nano_usd FROM spent_elsewhere WHERE scope = $1").bind(scope);
-        let row = self.database.first(query).await?;
-        row.map(|row| Ok((row.text("period")?, row.whole("nano_usd")?))).transpose()
+        let row = self.database.fetch_optional(query).await?;
+        row.map(|row| Ok((row.text("period")?, row.unsigned("nano_usd")?))).transpose()
     }
 
     /// Records the external spend that has been counted against a quota.
-    pub(in crate::identity) async fn note_spent_elsewhere(
+    pub(in crate::identity) async fn record_external_spend(
         &self,
         scope: &str,
         period: &str,
@@ -76,9 +76,9 @@ impl Store {
 
     /// Creates or updates all entries, if `is_meant` is set and no entry is rejected. Returns the errors of the
     /// rejected entries with their indexes.
-    pub(in crate::identity) async fn take_over(
+    pub(in crate::identity) async fn import(
         &self,
-        all: &[Taken],
+        all: &[ImportEntry],
         is_meant: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
@@ -86,8 +86,8 @@ impl Store {
         let mut refused = Vec::new();
         for (at, taken) in all.iter().enumerate() {
             let done = match taken {
-                Taken::Owner(owner) => take_owner(&mut change, owner, actor).await,
-                Taken::Key(key) => take_key(&mut change, key, actor).await,
+                ImportEntry::Owner(owner) => import_owner(&mut change, owner, actor).await,
+                ImportEntry::Key(key) => import_key(&mut change, key, actor).await,
             };
             match done {
                 Ok(()) => {}
@@ -102,18 +102,22 @@ impl Store {
     }
 }
 
-async fn take_owner(change: &mut Change, owner: &TakenOwner, actor: &Actor) -> Result<(), StoreError> {
+async fn import_owner(change: &mut DbTransaction, owner: &ImportedOwner, actor: &Actor) -> Result<(), StoreError> {
     let kind = owner.kind;
     let id = owner.id;
     // Check for conflicts before writing, because PostgreSQL aborts the transaction when it rejects a row.
-    let new = owner.change.over(NewOwner::named(kind, ""), wall_us());
+    let new = owner.change.apply_to(NewOwner::named(kind, ""), wall_us());
     if owner.is_new {
-        let new = new.checked()?;
-        free(in_the_way(change, None, &new).await?, kind, &new.name)?;
+        let new = new.validate()?;
+        check_no_conflict(conflicting_field(change, None, &new).await?, kind, &new.name)?;
         insert(change, id, &new, actor).await?;
     } else {
         let named = owner.change.name.is_some() || owner.change.email.is_some();
-        free(if named { in_the_way(change, Some(id), &new).await? } else { None }, kind, &new.name)?;
+        check_no_conflict(
+            if named { conflicting_field(change, Some(id), &new).await? } else { None },
+            kind,
+            &new.name,
+        )?;
         update(change, kind, &OwnerRef::Id(id), &owner.change, actor).await?;
     }
     let note = sql(match kind {
@@ -126,11 +130,11 @@ async fn take_owner(change: &mut Change, owner: &TakenOwner, actor: &Actor) -> R
     Ok(())
 }
 
-async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<(), StoreError> {
+async fn import_key(change: &mut DbTransaction, key: &ImportedKey, actor: &Actor) -> Result<(), StoreError> {
     if let Some(name) = &key.change.name {
         let named = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(name.as_str());
-        let other = change.first(named).await?.map(|row| row.bytes::<16>("id")).transpose()?;
-        free(other.filter(|other| *other != key.id).map(|_| "name"), ScopeKind::Key, name)?;
+        let other = change.fetch_optional(named).await?.map(|row| row.bytes::<16>("id")).transpose()?;
+        check_no_conflict(other.filter(|other| *other != key.id).map(|_| "name"), ScopeKind::Key, name)?;
     }
     if let Some((hash, shown)) = &key.secret {
         let asked = &key.change;
@@ -138,7 +142,7 @@ async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<
             tier: asked.tier.unwrap_or(crate::identity::Tier::Standard),
             priority: asked.priority,
             ceiling: asked.ceiling,
-            limits: asked.limits.over(crate::identity::Limits::default()),
+            limits: asked.limits.apply_to(crate::identity::Limits::default()),
             user: asked.user.flatten(),
             team: asked.team.flatten(),
             scopes: asked.scopes.unwrap_or_default(),
@@ -146,11 +150,11 @@ async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<
             tag: asked.tag.clone().unwrap_or_default(),
             expires_at: asked.expires_at.flatten(),
             profile: asked.profile.clone().unwrap_or_default(),
-            suspended_at: asked.suspended.unwrap_or(false).then(agreed_us),
+            suspended_at: asked.suspended.unwrap_or(false).then(cluster_wall_us),
             allowed_ips: asked.allowed_ips.clone().unwrap_or_default(),
             ..NewKey::named(asked.name.as_deref().unwrap_or_default())
         };
-        new.check_without_end()?;
+        new.check_ignoring_expiry()?;
         insert_key(change, key.id, hash, shown, &new, actor).await?;
     } else {
         update_key(change, &KeyRef::Id(key.id), &key.change, actor).await?;
@@ -167,6 +171,6 @@ async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<
     Ok(())
 }
 
-fn free(taken: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
+fn check_no_conflict(taken: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
     taken.map_or(Ok(()), |field| Err(StoreError::duplicate(field, kind, name)))
 }

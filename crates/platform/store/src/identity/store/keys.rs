@@ -2,12 +2,13 @@
 
 use super::admin_settings::{self, Update};
 use super::audit::{self, Actor, Target};
-use super::rows::{self, Found, LIMIT_COLUMNS};
+use super::rows::{self, KeyMatch, LIMIT_COLUMNS};
 use super::{
-    ListPage, Once, PAGE, Store, StoreError, commit, fresh, having, idempotency, new_id, outbox, place, profiles, whose,
+    IdempotentRequest, ListPage, PAGE_SIZE, Store, StoreError, check_version, commit, idempotency, name_filter, new_id,
+    outbox, owner_filter, page_cursor, profiles,
 };
-use crate::db::Change;
-use crate::db::sql::{Query, Row, insertion, sql, sql_among, sql_of};
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, Row, dynamic_sql, insert_sql, sql, sql_with_list};
 use crate::identity::admin_settings::AdminSettings;
 use crate::identity::delegation::Delegation;
 use crate::identity::key::{Key, KeyChange, KeyRef, NewKey};
@@ -15,25 +16,25 @@ use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::record::Record;
 use crate::identity::scopes::Role;
 use crate::identity::secret::{KeyHash, Secret};
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
 impl Store {
     /// Returns the key for each of these hashes, in the same order. Inactive keys are included.
-    pub(in crate::identity) async fn find_all(&self, hashes: &[KeyHash]) -> Result<Vec<Option<Found>>, StoreError> {
+    pub(in crate::identity) async fn find_all(&self, hashes: &[KeyHash]) -> Result<Vec<Option<KeyMatch>>, StoreError> {
         let mut found = HashMap::with_capacity(hashes.len());
         let wanted: HashSet<&KeyHash> = hashes.iter().collect();
-        let query = sql_among(
+        let query = sql_with_list(
             "SELECT * FROM callers_with_access WHERE key_hash IN ({}) UNION ALL \
              SELECT * FROM callers_with_access WHERE previous_hash IN ({})",
             hashes.iter().map(|hash| hash.0),
         );
-        for row in self.all(query).await? {
+        for row in self.fetch_all(query).await? {
             let (hash, previous) = rows::hashes(&row)?;
             for hash in [Some(hash), previous].into_iter().flatten().filter(|hash| wanted.contains(hash)) {
-                found.extend(readable(rows::found(&row, &hash)).flatten().map(|key| (hash, key)));
+                found.extend(ok_or_log(rows::match_secret(&row, &hash)).flatten().map(|key| (hash, key)));
             }
         }
         let missing: Vec<&KeyHash> = hashes.iter().filter(|hash| !found.contains_key(*hash)).collect();
@@ -44,24 +45,24 @@ impl Store {
     }
 
     /// Returns the keys for which these hashes are earlier secrets, older than the latest two.
-    async fn find_earlier(&self, hashes: &[&KeyHash]) -> Result<Vec<(KeyHash, Found)>, StoreError> {
+    async fn find_earlier(&self, hashes: &[&KeyHash]) -> Result<Vec<(KeyHash, KeyMatch)>, StoreError> {
         let text = "SELECT key_hash, key_id, ends_at FROM earlier_secrets WHERE key_hash IN ({})";
-        let earlier = self.all(sql_among(text, hashes.iter().map(|hash| hash.0))).await?;
+        let earlier = self.fetch_all(sql_with_list(text, hashes.iter().map(|hash| hash.0))).await?;
         if earlier.is_empty() {
             return Ok(Vec::new());
         }
         let earlier = earlier.iter().map(|row| {
             let id: [u8; 16] = row.bytes("key_id")?;
-            Ok((id, KeyHash(row.bytes("key_hash")?), row.whole("ends_at")?))
+            Ok((id, KeyHash(row.bytes("key_hash")?), row.unsigned("ends_at")?))
         });
         let earlier = earlier.collect::<Result<Vec<_>, StoreError>>()?;
         let ids = earlier.iter().map(|(id, ..)| *id);
-        let rows = self.all(sql_among("SELECT * FROM callers_with_access WHERE id IN ({})", ids)).await?;
+        let rows = self.fetch_all(sql_with_list("SELECT * FROM callers_with_access WHERE id IN ({})", ids)).await?;
         let mut found = Vec::new();
         for row in rows {
             let id: [u8; 16] = row.bytes("id")?;
             for (_, hash, ends_at) in earlier.iter().filter(|(of, ..)| *of == id) {
-                found.extend(readable(rows::until(&row, Some(*ends_at))).map(|key| (*hash, key)));
+                found.extend(ok_or_log(rows::match_with_expiry(&row, Some(*ends_at))).map(|key| (*hash, key)));
             }
         }
         Ok(found)
@@ -71,27 +72,32 @@ impl Store {
     pub(in crate::identity) async fn create(
         &self,
         new: &NewKey,
-        once: Option<&Once>,
+        once: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<(Key, Secret), StoreError> {
-        let now = agreed_us();
+        let now = cluster_wall_us();
         new.check(now)?;
         let secret = Secret::generate().map_err(StoreError::Random)?;
         let id = new_id()?;
         let mut change = self.begin().await?;
         insert_key(&mut change, id, &secret.hash(), secret.prefix(), new, actor).await?;
-        idempotency::note(&mut change, once, &hex::encode(id)).await?;
+        idempotency::record_result(&mut change, once, &hex::encode(id)).await?;
         commit(change).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, secret))
     }
 
     /// Returns the keys whose current secrets have these hashes, including revoked keys.
-    pub(in crate::identity) async fn with_hashes(&self, hashes: &[KeyHash]) -> Result<Vec<(KeyHash, Key)>, StoreError> {
+    pub(in crate::identity) async fn keys_by_hash(
+        &self,
+        hashes: &[KeyHash],
+    ) -> Result<Vec<(KeyHash, Key)>, StoreError> {
         let mut found = Vec::new();
-        for some in hashes.chunks(PAGE as usize) {
-            let query =
-                sql_among("SELECT * FROM callers_with_access WHERE key_hash IN ({})", some.iter().map(|hash| hash.0));
-            for row in self.all(query).await? {
+        for some in hashes.chunks(PAGE_SIZE as usize) {
+            let query = sql_with_list(
+                "SELECT * FROM callers_with_access WHERE key_hash IN ({})",
+                some.iter().map(|hash| hash.0),
+            );
+            for row in self.fetch_all(query).await? {
                 found.push((rows::hashes(&row)?.0, rows::key(&row)?));
             }
         }
@@ -101,7 +107,7 @@ impl Store {
     /// Returns the specified key. A name refers to the active key with that name, or otherwise to the last key that had
     /// the name.
     pub(in crate::identity) async fn get(&self, which: &KeyRef) -> Result<Key, StoreError> {
-        rows::key(&one(self.all(by(which)).await?)?)
+        rows::key(&single_row(self.fetch_all(key_query(which)).await?)?)
     }
 
     /// Returns the requested page of keys, in creation order.
@@ -110,19 +116,19 @@ impl Store {
         with_revoked: bool,
         ListPage { after, part, team, user }: &ListPage,
     ) -> Result<Vec<Key>, StoreError> {
-        let (made, id) = place(self, "SELECT created_at FROM api_keys WHERE id = $1", *after).await?;
+        let (made, id) = page_cursor(self, "SELECT created_at FROM api_keys WHERE id = $1", *after).await?;
         let in_force = if with_revoked { "" } else { "AND revoked_at IS NULL " };
-        let (named, mut values) = having(part);
-        let of_team = whose("team_id", *team, &mut values) + &whose("user_id", *user, &mut values);
+        let (named, mut values) = name_filter(part);
+        let of_team = owner_filter("team_id", *team, &mut values) + &owner_filter("user_id", *user, &mut values);
         let query = keys_where(&format!(
             "(created_at, id) > ($1, $2) {in_force}{named}{of_team}ORDER BY created_at, id LIMIT $3"
         ));
-        let query = query.bind(made).bind(id).bind(u64::from(PAGE)).bind_all(values);
-        self.all(query).await?.iter().map(rows::key).collect()
+        let query = query.bind(made).bind(id).bind(u64::from(PAGE_SIZE)).bind_all(values);
+        self.fetch_all(query).await?.iter().map(rows::key).collect()
     }
 
     /// Returns one page of active keys for the snapshot, ordered by hash.
-    pub(in crate::identity) async fn in_force(
+    pub(in crate::identity) async fn active_keys(
         &self,
         after: Option<&KeyHash>,
         limit: u64,
@@ -133,12 +139,12 @@ impl Store {
         )
         .bind(after.map_or(&[][..], |hash| &hash.0[..]))
         .bind(limit);
-        let rows = self.all(query).await?;
+        let rows = self.fetch_all(query).await?;
         rows.iter()
             .map(|row| {
                 let (hash, previous) = rows::hashes(row)?;
-                let until = row.optional_whole("previous_until")?.unwrap_or(0);
-                Ok((hash, rows::usable(row)?, previous.map(|previous| (previous, until))))
+                let until = row.optional_unsigned("previous_until")?.unwrap_or(0);
+                Ok((hash, rows::effective_record(row)?, previous.map(|previous| (previous, until))))
             })
             .collect()
     }
@@ -164,13 +170,13 @@ impl Store {
         &self,
         which: &KeyRef,
         until_wall_us: u64,
-        once: Option<&Once>,
+        once: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<(Key, Secret, Vec<KeyHash>), StoreError> {
-        let now = agreed_us();
+        let now = cluster_wall_us();
         let secret = Secret::generate().map_err(StoreError::Random)?;
         let mut change = self.begin().await?;
-        let row = locked(&mut change, which).await?;
+        let row = lock_row(&mut change, which).await?;
         let old = rows::key(&row)?;
         let (hash, before) = rows::hashes(&row)?;
         if old.revoked_at.is_some() {
@@ -181,7 +187,7 @@ impl Store {
         }
         let id = old.caller.key_id;
         let version = old.version + 1;
-        let before = before.map(|before| Ok::<_, StoreError>((before, row.optional_whole("previous_until")?)));
+        let before = before.map(|before| Ok::<_, StoreError>((before, row.optional_unsigned("previous_until")?)));
         let mut hashes = vec![hash];
         if let Some((before, ends_at)) = before.transpose()? {
             hashes.push(before);
@@ -190,19 +196,19 @@ impl Store {
                     let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");
                     change.run(keep.bind(before.0).bind(id).bind(ends_at)).await?;
                 }
-                None => outbox::ends(&mut change, id, &before, now).await?,
+                None => outbox::schedule_revocation(&mut change, id, &before, now).await?,
             }
         }
         if until_wall_us <= now {
             let earlier = sql("SELECT key_hash FROM earlier_secrets WHERE key_id = $1").bind(id);
-            for row in change.all(earlier).await? {
+            for row in change.fetch_all(earlier).await? {
                 let earlier = KeyHash(row.bytes("key_hash")?);
-                outbox::ends(&mut change, id, &earlier, now).await?;
+                outbox::schedule_revocation(&mut change, id, &earlier, now).await?;
                 hashes.push(earlier);
             }
             change.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1").bind(id)).await?;
         }
-        outbox::ends(&mut change, id, &hash, until_wall_us).await?;
+        outbox::schedule_revocation(&mut change, id, &hash, until_wall_us).await?;
         change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
         let update =
             sql("UPDATE api_keys SET key_hash = $2, key_prefix = $3, previous_hash = $4, previous_until = $5 \
@@ -213,11 +219,11 @@ impl Store {
             .bind(hash.0)
             .bind(until_wall_us);
         change.run(update).await?;
-        let same = KeyChange::default().over(&old, now);
+        let same = KeyChange::default().apply_to(&old, now);
         change.run(metadata(&secret.hash(), &same, version, old.created_at, now)).await?;
-        idempotency::note(&mut change, once, &hex::encode(id)).await?;
+        idempotency::record_result(&mut change, once, &hex::encode(id)).await?;
         let overlap = json!({ "previous_until": until_wall_us });
-        note(&mut change, actor, "key.rotate", id, &old.caller.key_name, &overlap).await?;
+        record_audit(&mut change, actor, "key.rotate", id, &old.caller.key_name, &overlap).await?;
         commit(change).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, secret, hashes))
     }
@@ -225,7 +231,7 @@ impl Store {
     /// Returns a key, including its expiration time, and the hashes of its secrets. They are revoked in the ledger
     /// before the row is revoked.
     pub(in crate::identity) async fn secrets(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
-        let row = one(self.all(by(which)).await?)?;
+        let row = single_row(self.fetch_all(key_query(which)).await?)?;
         let (hash, previous) = rows::hashes(&row)?;
         Ok((rows::key(&row)?, [Some(hash), previous].into_iter().flatten().collect()))
     }
@@ -234,16 +240,16 @@ impl Store {
     pub(in crate::identity) async fn revoke(&self, id: [u8; 16], actor: &Actor) -> Result<Key, StoreError> {
         let mut change = self.begin().await?;
         let update = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
-        if change.run(update.bind(id).bind(agreed_us())).await? > 0 {
-            let row = one(change.all(by(&KeyRef::Id(id))).await?)?;
-            note(&mut change, actor, "key.revoke", id, &row.text("name")?, &json!({})).await?;
+        if change.run(update.bind(id).bind(cluster_wall_us())).await? > 0 {
+            let row = single_row(change.fetch_all(key_query(&KeyRef::Id(id))).await?)?;
+            record_audit(&mut change, actor, "key.revoke", id, &row.text("name")?, &json!({})).await?;
         }
         commit(change).await?;
         self.get(&KeyRef::Id(id)).await
     }
 
     /// Returns the current limits of a tenant.
-    pub(in crate::identity) async fn limits_of(&self, of: Scope) -> Result<Option<TenantLimits>, StoreError> {
+    pub(in crate::identity) async fn tenant_limits(&self, of: Scope) -> Result<Option<TenantLimits>, StoreError> {
         match of.kind {
             ScopeKind::Key => match self.get(&KeyRef::Id(of.id)).await {
                 Ok(key) => Ok(Some(key.limits.tenant(of, key.version))),
@@ -260,17 +266,17 @@ impl Store {
 
 /// Inserts a key, given only the hash and the prefix of its secret.
 pub(super) async fn insert_key(
-    change: &mut Change,
+    change: &mut DbTransaction,
     id: [u8; 16],
     hash: &KeyHash,
     prefix: &str,
     new: &NewKey,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    let now = agreed_us();
+    let now = cluster_wall_us();
     owners_exist(change, new).await?;
-    let profile = some(&new.profile);
-    let limits = profiles::bound(change, [None, profile], &LimitsChange::default(), new.limits).await?;
+    let profile = non_empty(&new.profile);
+    let limits = profiles::apply_profile(change, [None, profile], &LimitsChange::default(), new.limits).await?;
     let settings = admin_settings::initial(&new.restrictions(), actor);
     // A key that the node creates for its operator, such as the dev key, has the same standing as a root admin's.
     let creator = new.delegation.creator.or(actor.role()).unwrap_or(Role::RootAdmin);
@@ -290,44 +296,45 @@ pub(super) async fn insert_key(
     .bind(list(new.models.iter().map(String::as_str)).as_str())
     .bind(now)
     .bind(new.expires_at)
-    .bind(some(&new.tag))
+    .bind(non_empty(&new.tag))
     .bind(profile)
     .bind(new.suspended_at)
-    .bind(some(&new.people_by))
-    .bind(some(&new.people_profile));
-    let inserted = change.run(with_access(insert, &new, &settings)).await;
+    .bind(non_empty(&new.people_by))
+    .bind(non_empty(&new.people_profile));
+    let inserted = change.run(bind_access(insert, &new, &settings)).await;
     inserted.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
     change.run(metadata(hash, &new, 1, now, now)).await?;
     outbox::limits_changed(change, scope(id), 1).await?;
-    note(change, actor, "key.create", id, &new.name, &detail(&new)).await
+    record_audit(change, actor, "key.create", id, &new.name, &detail(&new)).await
 }
 
 /// Updates a key, and returns its ID and the hashes of its secrets.
 pub(super) async fn update_key(
-    change: &mut Change,
+    change: &mut DbTransaction,
     which: &KeyRef,
     asked: &KeyChange,
     actor: &Actor,
 ) -> Result<([u8; 16], Vec<KeyHash>), StoreError> {
-    let now = agreed_us();
-    let row = locked(change, which).await?;
+    let now = cluster_wall_us();
+    let row = lock_row(change, which).await?;
     let old = rows::key(&row)?;
     let hashes = rows::hashes(&row)?;
-    fresh(asked.version, old.version)?;
-    let mut new = asked.over(&old, now);
-    let profile = some(&new.profile).map(str::to_owned);
+    check_version(asked.version, old.version)?;
+    let mut new = asked.apply_to(&old, now);
+    let profile = non_empty(&new.profile).map(str::to_owned);
     new.limits =
-        profiles::bound(change, [old.profile.as_deref(), profile.as_deref()], &asked.limits, old.limits).await?;
+        profiles::apply_profile(change, [old.profile.as_deref(), profile.as_deref()], &asked.limits, old.limits)
+            .await?;
     match asked.expires_at {
         Some(Some(_)) => new.check(now)?,
-        _ => new.check_without_end()?,
+        _ => new.check_ignoring_expiry()?,
     }
     owners_exist(change, &new).await?;
     let id = old.caller.key_id;
     if let Some(user) = old.caller.user.filter(|user| new.user != Some(*user)) {
         admin_settings::check_key_leaves_user(change, user, actor).await?;
     }
-    let was = KeyChange::default().over(&old, now);
+    let was = KeyChange::default().apply_to(&old, now);
     let restrictions =
         Update { settings: &old.admin_settings, old: was.restrictions(), new: new.restrictions(), user_role: None };
     let settings = restrictions.apply(change, actor, |name| asked.sets(name)).await?;
@@ -342,14 +349,14 @@ pub(super) async fn update_key(
     .bind(list(new.scopes.names()).as_str())
     .bind(list(new.models.iter().map(String::as_str)).as_str())
     .bind(new.expires_at)
-    .bind(some(&new.tag))
+    .bind(non_empty(&new.tag))
     .bind(profile.as_deref())
     .bind(new.suspended_at)
-    .bind(some(&new.people_by))
-    .bind(some(&new.people_profile));
-    let updated = change.run(with_access(update, &new, &settings)).await;
+    .bind(non_empty(&new.people_by))
+    .bind(non_empty(&new.people_profile));
+    let updated = change.run(bind_access(update, &new, &settings)).await;
     updated.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
-    if old.is_of_sign_in() && actor.is_admin() {
+    if old.is_sign_in() && actor.is_admin() {
         // Tokens that were issued before this change must not undo it.
         change
             .run(sql("UPDATE api_keys SET claims_after = $2 WHERE id = $1").bind(id).bind(now / 1_000_000 + 1))
@@ -360,13 +367,14 @@ pub(super) async fn update_key(
     change.run(metadata(&hashes.0, &new, version, old.created_at, now)).await?;
     outbox::limits_changed(change, scope(id), version).await?;
     if !asked.limits.beyond_profile {
-        note(change, actor, "key.update", id, &new.name, &audit::with_before(detail(&new), &detail(&was))).await?;
+        record_audit(change, actor, "key.update", id, &new.name, &audit::with_before(detail(&new), &detail(&was)))
+            .await?;
     }
     Ok((id, [Some(hashes.0), hashes.1].into_iter().flatten().collect()))
 }
 
 /// Binds a key's allow-list, admin settings and delegation.
-fn with_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
+fn bind_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
     let Delegation { creator, role_limit, team_fixed, models_bounded, fallback_priority } = key.delegation;
     query
         .bind(key.allowed_ips.encode().as_deref())
@@ -380,28 +388,28 @@ fn with_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
 
 /// Replaces the hash by which a key is found, with no overlap, and audits it under this action.
 pub(super) async fn replace_hash(
-    change: &mut Change,
+    change: &mut DbTransaction,
     id: [u8; 16],
     hash: &KeyHash,
     actor: &Actor,
     action: &'static str,
 ) -> Result<(), StoreError> {
-    let now = agreed_us();
-    let row = locked(change, &KeyRef::Id(id)).await?;
+    let now = cluster_wall_us();
+    let row = lock_row(change, &KeyRef::Id(id)).await?;
     let key = rows::key(&row)?;
     change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(rows::hashes(&row)?.0.0)).await?;
     change.run(sql("UPDATE api_keys SET key_hash = $2 WHERE id = $1").bind(id).bind(hash.0)).await?;
-    change.run(metadata(hash, &KeyChange::default().over(&key, now), key.version + 1, key.created_at, now)).await?;
-    note(change, actor, action, id, &key.caller.key_name, &json!({})).await?;
+    change.run(metadata(hash, &KeyChange::default().apply_to(&key, now), key.version + 1, key.created_at, now)).await?;
+    record_audit(change, actor, action, id, &key.caller.key_name, &json!({})).await?;
     outbox::limits_changed(change, scope(id), key.version + 1).await
 }
 
 /// Locks a key's row and returns the key's limits.
-pub(super) async fn limits_of(change: &mut Change, id: [u8; 16]) -> Result<Limits, StoreError> {
-    Ok(rows::key(&locked(change, &KeyRef::Id(id)).await?)?.limits)
+pub(super) async fn load_limits(change: &mut DbTransaction, id: [u8; 16]) -> Result<Limits, StoreError> {
+    Ok(rows::key(&lock_row(change, &KeyRef::Id(id)).await?)?.limits)
 }
 
-fn by(which: &KeyRef) -> Query {
+fn key_query(which: &KeyRef) -> Query {
     match which {
         KeyRef::Id(id) => keys_where("id = $1").bind(*id),
         KeyRef::Prefix(prefix) => keys_where("key_prefix = $1 LIMIT 2").bind(prefix.as_str()),
@@ -415,20 +423,20 @@ fn by(which: &KeyRef) -> Query {
 
 /// Returns a query for the keys that match a condition. The condition must be built from constants only.
 pub(super) fn keys_where(condition: &str) -> Query {
-    sql_of(format!("SELECT * FROM callers_with_access WHERE {condition}"))
+    dynamic_sql(format!("SELECT * FROM callers_with_access WHERE {condition}"))
 }
 
 /// Trims a string for storage. Returns `None` if the result is empty.
-pub(super) fn some(text: &str) -> Option<&str> {
+pub(super) fn non_empty(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
 /// Logs and discards the error of an unreadable row, so that the row does not cause other keys to be rejected.
-fn readable<T>(found: Result<T, StoreError>) -> Option<T> {
+fn ok_or_log<T>(found: Result<T, StoreError>) -> Option<T> {
     found.inspect_err(|error| tracing::error!(%error, "failed to load an API key")).ok()
 }
 
-fn one(mut rows: Vec<Row>) -> Result<Row, StoreError> {
+fn single_row(mut rows: Vec<Row>) -> Result<Row, StoreError> {
     match rows.len() {
         0 => Err(StoreError::NotFound("key")),
         1 => Ok(rows.remove(0)),
@@ -440,26 +448,26 @@ fn one(mut rows: Vec<Row>) -> Result<Row, StoreError> {
 }
 
 /// Returns a key's row and locks it until the transaction ends.
-pub(super) async fn locked(change: &mut Change, which: &KeyRef) -> Result<Row, StoreError> {
-    let row = one(change.all(by(which)).await?)?;
+pub(super) async fn lock_row(change: &mut DbTransaction, which: &KeyRef) -> Result<Row, StoreError> {
+    let row = single_row(change.fetch_all(key_query(which)).await?)?;
     let id: [u8; 16] = row.bytes("id")?;
     // A no-op update locks the row in PostgreSQL. In SQLite, the transaction already holds the write lock.
     change.run(sql("UPDATE api_keys SET name = name WHERE id = $1").bind(id)).await?;
-    one(change.all(by(&KeyRef::Id(id))).await?)
+    single_row(change.fetch_all(key_query(&KeyRef::Id(id))).await?)
 }
 
 /// Checks that the key's user, team and end-user profile exist.
-async fn owners_exist(change: &mut Change, key: &NewKey) -> Result<(), StoreError> {
+async fn owners_exist(change: &mut DbTransaction, key: &NewKey) -> Result<(), StoreError> {
     profiles::exists(change, "people_profile", &key.people_profile).await?;
     if let Some(user) = key.user {
         let query = sql("SELECT id FROM users WHERE id = $1 AND disabled_at IS NULL").bind(user);
-        change.first(query).await?.ok_or_else(|| {
+        change.fetch_optional(query).await?.ok_or_else(|| {
             StoreError::invalid("user", "The specified user does not exist. Run `gateway user list` to see all users.")
         })?;
     }
     if let Some(team) = key.team {
         let query = sql("SELECT id FROM teams WHERE id = $1 AND disabled_at IS NULL").bind(team);
-        change.first(query).await?.ok_or_else(|| {
+        change.fetch_optional(query).await?.ok_or_else(|| {
             StoreError::invalid("team", "The specified team does not exist. Create it with `gateway team create NAME`.")
         })?;
     }
@@ -468,7 +476,7 @@ async fn owners_exist(change: &mut Change, key: &NewKey) -> Result<(), StoreErro
 
 pub(super) fn metadata(hash: &KeyHash, key: &NewKey, version: u64, created_at: u64, updated_at: u64) -> Query {
     let columns = "token_hash, tier, priority, priority_ceiling, version, created_at, updated_at";
-    insertion("token_metadata", &[columns, &LIMIT_COLUMNS].join(", "))
+    insert_sql("token_metadata", &[columns, &LIMIT_COLUMNS].join(", "))
         .bind(hash.0)
         .bind(key.tier.as_str())
         .bind(u64::from(key.priority().0))
@@ -483,24 +491,24 @@ fn scope(id: [u8; 16]) -> Scope {
     Scope { kind: ScopeKind::Key, id }
 }
 
-async fn note(
-    change: &mut Change,
+async fn record_audit(
+    change: &mut DbTransaction,
     actor: &Actor,
     action: &'static str,
     id: [u8; 16],
     name: &str,
     detail: &serde_json::Value,
 ) -> Result<(), StoreError> {
-    audit::note(change, actor, action, Target { kind: "key", id: &hex::encode(id), name }, detail).await
+    audit::record_event(change, actor, action, Target { kind: "key", id: &hex::encode(id), name }, detail).await
 }
 
 fn detail(key: &NewKey) -> serde_json::Value {
     json!({
         "tier": key.tier, "priority": key.priority().0, "priority_ceiling": key.ceiling().0, "limits": key.limits,
         "user": key.user.map(hex::encode), "team": key.team.map(hex::encode),
-        "scopes": key.scopes.names().collect::<Vec<_>>(), "models": key.models, "tag": some(&key.tag),
-        "expires_at": key.expires_at, "profile": some(&key.profile), "suspended_at": key.suspended_at,
-        "people_by": some(&key.people_by), "people_profile": some(&key.people_profile),
+        "scopes": key.scopes.names().collect::<Vec<_>>(), "models": key.models, "tag": non_empty(&key.tag),
+        "expires_at": key.expires_at, "profile": non_empty(&key.profile), "suspended_at": key.suspended_at,
+        "people_by": non_empty(&key.people_by), "people_profile": non_empty(&key.people_profile),
         "allowed_ips": key.allowed_ips,
     })
 }

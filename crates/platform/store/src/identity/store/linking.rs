@@ -4,13 +4,13 @@ use super::audit::{self, Actor, Target};
 use super::keys::{keys_where, replace_hash};
 use super::owners::update;
 use super::{Store, StoreError, commit, outbox, rows};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
-use crate::identity::federated::{SignInRejection, Vouched};
+use crate::identity::federated::{FederatedIdentity, SignInRejection};
 use crate::identity::owners::{Owner, OwnerChange, OwnerRef};
 use crate::identity::scopes::Role;
 use crate::identity::secret::{KeyHash, Secret};
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
 
@@ -32,26 +32,29 @@ impl KnownUser {
             id: row.bytes("id")?,
             role: rows::optional_role(row, "role")?.unwrap_or(Role::GatewayUser),
             team: row.optional_bytes("team_id")?,
-            claims_after: row.optional_whole("claims_after")?.unwrap_or(0),
+            claims_after: row.optional_unsigned("claims_after")?.unwrap_or(0),
             is_newly_linked: false,
-            is_removed: row.optional_whole("disabled_at")?.is_some(),
+            is_removed: row.optional_unsigned("disabled_at")?.is_some(),
         })
     }
 }
 
 /// Returns the user that the subject is linked to, even a removed one, and locks its row.
-pub(super) async fn linked_user(change: &mut Change, claims: &Vouched) -> Result<Option<KnownUser>, StoreError> {
+pub(super) async fn linked_user(
+    change: &mut DbTransaction,
+    claims: &FederatedIdentity,
+) -> Result<Option<KnownUser>, StoreError> {
     for hash in [Some(claims.hash()), claims.former_hash()].into_iter().flatten() {
         let by_subject = sql(
             "UPDATE users SET name = name WHERE sign_in = $1 RETURNING id, role, team_id, claims_after, disabled_at",
         );
-        let mut row = change.first(by_subject.bind(hex::encode(hash.0).as_str())).await?;
+        let mut row = change.fetch_optional(by_subject.bind(hex::encode(hash.0).as_str())).await?;
         if row.is_none() {
             // Earlier releases also linked a token's subject when it differed from the subject of the user's sign-ins.
             let by_token =
                 sql("UPDATE users SET name = name WHERE id = (SELECT user_id FROM api_keys WHERE key_hash = $1 \
                                 AND origin LIKE 'issuer:%') RETURNING id, role, team_id, claims_after, disabled_at");
-            row = change.first(by_token.bind(hash.0)).await?;
+            row = change.fetch_optional(by_token.bind(hash.0)).await?;
         }
         let Some(row) = row else { continue };
         let user = KnownUser::from_row(&row)?;
@@ -65,8 +68,8 @@ pub(super) async fn linked_user(change: &mut Change, claims: &Vouched) -> Result
 
 /// Returns the existing user for a sign-in, linking it by email address if that is allowed. `None` means that a new user can be created.
 pub(super) async fn find_or_link(
-    change: &mut Change,
-    claims: &Vouched,
+    change: &mut DbTransaction,
+    claims: &FederatedIdentity,
     teams: &[[u8; 16]],
     actor: &Actor,
 ) -> Result<Option<KnownUser>, StoreError> {
@@ -80,7 +83,7 @@ pub(super) async fn find_or_link(
     };
     let query = sql("UPDATE users SET name = name WHERE email = $1 AND disabled_at IS NULL \
                      RETURNING id, role, team_id, claims_after, disabled_at, sign_in, email_set_by");
-    let Some(row) = change.first(query.bind(email.as_str())).await? else {
+    let Some(row) = change.fetch_optional(query.bind(email.as_str())).await? else {
         return if claims.may_be_new && !was_removed { Ok(None) } else { Err(unknown.into()) };
     };
     let user = KnownUser::from_row(&row)?;
@@ -116,13 +119,17 @@ pub(super) async fn find_or_link(
     bind_subject(change, user.id, claims).await?;
     let id = hex::encode(user.id);
     let target = Target { kind: "user", id: &id, name: &claims.name };
-    audit::note(change, actor, "user.link", target, &json!({ "issuer": claims.issuer })).await?;
+    audit::record_event(change, actor, "user.link", target, &json!({ "issuer": claims.issuer })).await?;
     Ok(Some(KnownUser { is_newly_linked: true, ..user }))
 }
 
 /// Stores the link. If the subject was linked to a removed user, the link moves to the user that an admin created as a
 /// replacement.
-pub(super) async fn bind_subject(change: &mut Change, user: [u8; 16], claims: &Vouched) -> Result<(), StoreError> {
+pub(super) async fn bind_subject(
+    change: &mut DbTransaction,
+    user: [u8; 16],
+    claims: &FederatedIdentity,
+) -> Result<(), StoreError> {
     let subject = hex::encode(claims.hash().0);
     for text in [
         "UPDATE users SET sign_in = NULL WHERE sign_in = $2 AND id <> $1",
@@ -137,12 +144,12 @@ pub(super) async fn bind_subject(change: &mut Change, user: [u8; 16], claims: &V
 ///
 /// A key that an admin created keeps following its user, unless the link itself gives the user a role or a team.
 async fn freeze_keys(
-    change: &mut Change,
+    change: &mut DbTransaction,
     user: &KnownUser,
     gains_rights: bool,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    for row in change.all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user.id)).await? {
+    for row in change.fetch_all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user.id)).await? {
         let key = rows::key(&row)?;
         if !gains_rights && key.delegation.creator.is_some_and(Role::is_admin) {
             continue;
@@ -152,16 +159,16 @@ async fn freeze_keys(
         change.run(freeze.bind(key.caller.key_id).bind(key.caller.team).bind(role_limit.map(Role::as_str))).await?;
         let target = Target { kind: "key", id: &hex::encode(key.caller.key_id), name: &key.caller.key_name };
         let detail = json!({ "team": key.team_name, "role": role_limit.map(Role::as_str) });
-        audit::note(change, actor, "key.restrict", target, &detail).await?;
+        audit::record_event(change, actor, "key.restrict", target, &detail).await?;
     }
     outbox::raise_version(change, Scope { kind: ScopeKind::User, id: user.id }).await
 }
 
 /// Revokes a sign-in or token key and frees its hash, so that the same subject can get a new key.
-pub(super) async fn retire_key(change: &mut Change, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
+pub(super) async fn retire_key(change: &mut DbTransaction, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
     replace_hash(change, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
     let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
-    change.run(revoke.bind(id).bind(agreed_us())).await?;
+    change.run(revoke.bind(id).bind(cluster_wall_us())).await?;
     Ok(())
 }
 
@@ -170,7 +177,7 @@ const SIGN_IN_KEYS: &str =
 
 impl Store {
     pub(in crate::identity) async fn sign_in_keys(&self, user: [u8; 16]) -> Result<Vec<[u8; 16]>, StoreError> {
-        self.all(sql(SIGN_IN_KEYS).bind(user)).await?.iter().map(|row| Ok(row.bytes("id")?)).collect()
+        self.fetch_all(sql(SIGN_IN_KEYS).bind(user)).await?.iter().map(|row| Ok(row.bytes("id")?)).collect()
     }
 
     /// Removes a user's link, and returns the hashes that caches must drop.
@@ -181,13 +188,13 @@ impl Store {
         change.run(unlink.bind(id).bind(actor.stored_role().as_str())).await?;
         change.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(id)).await?;
         let mut hashes = Vec::new();
-        for row in change.all(sql(SIGN_IN_KEYS).bind(id)).await? {
+        for row in change.fetch_all(sql(SIGN_IN_KEYS).bind(id)).await? {
             hashes.push(KeyHash(row.bytes("key_hash")?));
             retire_key(&mut change, row.bytes("id")?, actor).await?;
         }
         outbox::raise_version(&mut change, user.scope).await?;
         let target = Target { kind: "user", id: &hex::encode(id), name: &user.name };
-        audit::note(&mut change, actor, "user.unlink", target, &json!({})).await?;
+        audit::record_event(&mut change, actor, "user.unlink", target, &json!({})).await?;
         commit(change).await?;
         Ok(hashes)
     }

@@ -24,40 +24,40 @@ mod quota_increases;
 mod rows;
 mod sign_ins;
 
-pub use audit::OutsideChange;
+pub use audit::ExternalChange;
 pub use audit::{Actor, AuditEvent};
-pub use daily_usage::DayUse;
-pub use idempotency::Once;
-pub use import::{Taken, TakenKey, TakenOwner};
-pub use model_quotas::ModelsOwner;
+pub use daily_usage::DailyUsage;
+pub use idempotency::IdempotentRequest;
+pub use import::{ImportEntry, ImportedKey, ImportedOwner};
+pub use model_quotas::ModelQuotaOwner;
 pub use outbox::{LedgerChange, OutboxRow};
 pub use prices::{ListPriceSetting, StoredPrice};
 pub use profiles::Profile;
-pub use quota_increases::Extra;
-pub(super) use rows::Found;
+pub use quota_increases::QuotaIncrease;
+pub(super) use rows::KeyMatch;
 
 use crate::db::sql::{Query, Row, Value, sql};
-use crate::db::{Change, Database};
+use crate::db::{Database, DbTransaction};
 use crate::identity::federated::SignInRejection;
 use ledger::model::ScopeKind;
 use sqlx::error::ErrorKind;
 use std::time::Duration;
 
 /// The maximum number of rows on one page of a list.
-pub const PAGE: u32 = 500;
+pub const PAGE_SIZE: u32 = 500;
 
 /// A pagination cursor: the creation time and the ID of the item after which a page starts.
-type Place = (u64, [u8; 16]);
+type PageCursor = (u64, [u8; 16]);
 
 /// The cursor that precedes all items. The first page also uses a cursor, because an optional condition would prevent
 /// databases from using an index.
-const BEGINNING: Place = (0, [0; 16]);
+const FIRST_CURSOR: PageCursor = (0, [0; 16]);
 
 /// Returns the SQL condition that a name contains `part`, and its two values, starting at parameter 4.
 ///
 /// The match ignores case as far as the database supports it. The condition is empty if `part` is empty, so that an
 /// index can be used.
-fn having(part: &str) -> (&'static str, Vec<Value>) {
+fn name_filter(part: &str) -> (&'static str, Vec<Value>) {
     if part.is_empty() {
         return ("", Vec::new());
     }
@@ -81,14 +81,14 @@ pub struct ListPage {
 
 impl ListPage {
     /// Returns an unfiltered request for the items created after `after`.
-    pub fn behind(after: Option<[u8; 16]>) -> Self {
+    pub fn starting_after(after: Option<[u8; 16]>) -> Self {
         Self { after, ..Self::default() }
     }
 }
 
 /// Returns the SQL condition that `column` equals a team or user ID, if an ID is given, and appends the ID to `values`.
 /// Three parameters precede those in `values`.
-fn whose(column: &str, id: Option<[u8; 16]>, values: &mut Vec<Value>) -> String {
+fn owner_filter(column: &str, id: Option<[u8; 16]>, values: &mut Vec<Value>) -> String {
     let Some(id) = id else { return String::new() };
     values.push(Value::from(id));
     format!("AND {column} = ${} ", 3 + values.len())
@@ -175,7 +175,7 @@ impl StoreError {
 
     /// Converts the error from writing a key, user or team, and names the object if it is a duplicate.
     fn for_write(error: sqlx::Error, kind: ScopeKind, name: &str) -> Self {
-        match taken(&error) {
+        match duplicate_field(&error) {
             Some(field) => Self::duplicate(field, kind, name),
             None => error.into(),
         }
@@ -190,7 +190,7 @@ impl From<SignInRejection> for StoreError {
 
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
-        if let Some(field) = taken(&error) {
+        if let Some(field) = duplicate_field(&error) {
             return Self::Conflict { field, problem: format!("An object with the same `{field}` already exists.") };
         }
         match error {
@@ -201,7 +201,7 @@ impl From<sqlx::Error> for StoreError {
 }
 
 /// Returns the field that caused a unique constraint violation, if the error is such a violation.
-fn taken(error: &sqlx::Error) -> Option<&'static str> {
+fn duplicate_field(error: &sqlx::Error) -> Option<&'static str> {
     let error = error.as_database_error().filter(|error| error.kind() == ErrorKind::UniqueViolation)?;
     // Postgres names the index (users_email), SQLite the column (users.email).
     let place = error.constraint().map_or_else(|| error.message().to_owned(), str::to_owned);
@@ -223,30 +223,30 @@ impl Store {
         &self.database
     }
 
-    async fn all(&self, query: Query) -> Result<Vec<Row>, StoreError> {
-        Ok(self.database.all(query).await?)
+    async fn fetch_all(&self, query: Query) -> Result<Vec<Row>, StoreError> {
+        Ok(self.database.fetch_all(query).await?)
     }
 
-    async fn begin(&self) -> Result<Change, StoreError> {
+    async fn begin(&self) -> Result<DbTransaction, StoreError> {
         Ok(self.database.begin().await?)
     }
 }
 
 /// Returns the cursor after which a page starts. `made` is the query for an item's creation time.
-async fn place(store: &Store, made: &'static str, after: Option<[u8; 16]>) -> Result<Place, StoreError> {
-    let Some(id) = after else { return Ok(BEGINNING) };
-    let row = store.database.first(sql(made).bind(id)).await?;
+async fn page_cursor(store: &Store, made: &'static str, after: Option<[u8; 16]>) -> Result<PageCursor, StoreError> {
+    let Some(id) = after else { return Ok(FIRST_CURSOR) };
+    let row = store.database.fetch_optional(sql(made).bind(id)).await?;
     let row =
         row.ok_or_else(|| StoreError::invalid("after", "`after` must be the ID of an item on the previous page."))?;
-    Ok((row.whole("created_at")?, id))
+    Ok((row.unsigned("created_at")?, id))
 }
 
-async fn commit(change: Change) -> Result<(), StoreError> {
+async fn commit(change: DbTransaction) -> Result<(), StoreError> {
     change.commit().await.map_err(StoreError::Indeterminate)
 }
 
 /// Returns an error if an expected version is given and differs from the current version.
-fn fresh(asked: Option<u64>, now: u64) -> Result<(), StoreError> {
+fn check_version(asked: Option<u64>, now: u64) -> Result<(), StoreError> {
     match asked {
         Some(version) if version != now => Err(StoreError::Stale { now }),
         _ => Ok(()),

@@ -2,8 +2,8 @@
 
 use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, admin_settings, commit, outbox, rows};
-use crate::db::Change;
-use crate::db::sql::sql_of;
+use crate::db::DbTransaction;
+use crate::db::sql::dynamic_sql;
 use crate::format;
 use crate::identity::limits::Limits;
 use crate::identity::limits::LimitsChange;
@@ -15,7 +15,7 @@ use serde_json::json;
 
 /// The owner of a per-model quota scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ModelsOwner {
+pub struct ModelQuotaOwner {
     /// The key, user or team that owns the quotas.
     pub scope: Scope,
     /// The owner's name.
@@ -43,34 +43,37 @@ impl Store {
         let table = table(of.kind);
         let mut change = self.begin().await?;
         // A no-op update locks the row.
-        let lock = sql_of(format!("UPDATE {table} SET name = name WHERE id = $1 RETURNING name, model_quotas"));
-        let row = change.first(lock.bind(of.id)).await?.ok_or(StoreError::NotFound(format::kind(of.kind)))?;
+        let lock = dynamic_sql(format!("UPDATE {table} SET name = name WHERE id = $1 RETURNING name, model_quotas"));
+        let row = change.fetch_optional(lock.bind(of.id)).await?.ok_or(StoreError::NotFound(format::kind(of.kind)))?;
         let mut all = rows::model_quotas(&row, "")?;
         let [old, new] = model_quotas::set(&mut all, of, models, asked, wall_us())?;
         if of.kind != ScopeKind::Team {
             record_origin(&mut change, of, models, [&old, &new], asked, actor).await?;
         }
-        let update = sql_of(format!("UPDATE {table} SET model_quotas = $2 WHERE id = $1"));
-        change.run(update.bind(of.id).bind(model_quotas::written(&all).as_deref())).await?;
+        let update = dynamic_sql(format!("UPDATE {table} SET model_quotas = $2 WHERE id = $1"));
+        change.run(update.bind(of.id).bind(model_quotas::encode(&all).as_deref())).await?;
         outbox::raise_version(&mut change, of).await?;
         let mut detail = audit::with_before(json!({ "models": models, "limits": new }), &json!({ "limits": old }));
         if let Some(before) = detail.get_mut("before") {
             before["models"] = models.into();
         }
         let target = Target { kind: "quota", id: &format::scope(of), name: &row.text("name")? };
-        audit::note(&mut change, actor, "quota.set", target, &detail).await?;
+        audit::record_event(&mut change, actor, "quota.set", target, &detail).await?;
         commit(change).await
     }
 
     /// Returns the owner of a per-model quota scope, or `None` if those quotas no longer exist.
-    pub(in crate::identity) async fn owner_of_models(&self, of: Scope) -> Result<Option<ModelsOwner>, StoreError> {
+    pub(in crate::identity) async fn model_quota_owner(
+        &self,
+        of: Scope,
+    ) -> Result<Option<ModelQuotaOwner>, StoreError> {
         let [first, last] = of.owner_ids();
         let query =
-            sql_of(format!("SELECT id, name, model_quotas FROM {} WHERE id >= $1 AND id <= $2", table(of.kind)));
-        for row in self.all(query.bind(first).bind(last)).await? {
+            dynamic_sql(format!("SELECT id, name, model_quotas FROM {} WHERE id >= $1 AND id <= $2", table(of.kind)));
+        for row in self.fetch_all(query.bind(first).bind(last)).await? {
             let scope = Scope { kind: of.kind, id: row.bytes("id")? };
             if let Some(group) = rows::model_quotas(&row, "")?.into_iter().find(|group| group.scope(scope) == of) {
-                return Ok(Some(ModelsOwner { scope, name: row.text("name")?, models: group.models }));
+                return Ok(Some(ModelQuotaOwner { scope, name: row.text("name")?, models: group.models }));
             }
         }
         Ok(None)
@@ -79,7 +82,7 @@ impl Store {
 
 /// Records an admin's quotas for a group of models, and rejects a lead's change that loosens them.
 async fn record_origin(
-    change: &mut Change,
+    change: &mut DbTransaction,
     owner: Scope,
     models: &[String],
     [old, new]: [&Limits; 2],
@@ -88,8 +91,9 @@ async fn record_origin(
 ) -> Result<(), StoreError> {
     let table = table(owner.kind);
     let role = if owner.kind == ScopeKind::User { "role" } else { "CAST(NULL AS TEXT) AS role" };
-    let query = sql_of(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
-    let row = change.first(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
+    let query = dynamic_sql(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
+    let row =
+        change.fetch_optional(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
     let mut settings = admin_settings::read(&row, "suspended_at")?;
     let prefix = format!("{}\n", model_quotas::normalize(models).join("\n"));
     if actor.is_lead() {
@@ -99,7 +103,7 @@ async fn record_origin(
         binding.check_limits(&prefix, old, new)?;
     }
     settings.record_limits(&prefix, new, |name| actor.is_admin() && asked.sets(name));
-    let update = sql_of(format!("UPDATE {table} SET admin_settings = $2 WHERE id = $1"));
+    let update = dynamic_sql(format!("UPDATE {table} SET admin_settings = $2 WHERE id = $1"));
     change.run(update.bind(owner.id).bind(settings.encode().as_str())).await?;
     Ok(())
 }

@@ -2,15 +2,15 @@
 //! deletes it once the ledger has the change.
 
 use super::{Store, StoreError};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::format;
 use crate::identity::secret::KeyHash;
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind};
 
 /// The maximum number of rows of each kind that the leader reads in one batch.
-const BATCH: u64 = 200;
+const BATCH_SIZE: u64 = 200;
 
 /// A change that is waiting to be delivered to the ledger.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ pub enum LedgerChange {
     Ended(KeyHash),
 }
 
-pub(super) async fn limits_changed(change: &mut Change, scope: Scope, version: u64) -> Result<(), StoreError> {
+pub(super) async fn limits_changed(change: &mut DbTransaction, scope: Scope, version: u64) -> Result<(), StoreError> {
     if version == 1 {
         // A new tenant has no older limits that could be cached.
         return Ok(());
@@ -40,13 +40,13 @@ pub(super) async fn limits_changed(change: &mut Change, scope: Scope, version: u
             .bind(format::kind(scope.kind))
             .bind(scope.id)
             .bind(version)
-            .bind(agreed_us());
+            .bind(cluster_wall_us());
     change.run(insert).await?;
     Ok(())
 }
 
 /// Increments the version of a key, user or team, so that every node reloads it.
-pub(super) async fn raise_version(change: &mut Change, scope: Scope) -> Result<(), StoreError> {
+pub(super) async fn raise_version(change: &mut DbTransaction, scope: Scope) -> Result<(), StoreError> {
     let raise = sql(match scope.kind {
         ScopeKind::Team => "UPDATE teams SET version = version + 1 WHERE id = $1 RETURNING version",
         ScopeKind::User => "UPDATE users SET version = version + 1 WHERE id = $1 RETURNING version",
@@ -55,13 +55,14 @@ pub(super) async fn raise_version(change: &mut Change, scope: Scope) -> Result<(
              RETURNING version"
         }
     });
-    let row = change.first(raise.bind(scope.id)).await?.ok_or(StoreError::NotFound(format::kind(scope.kind)))?;
-    limits_changed(change, scope, row.whole("version")?).await
+    let row =
+        change.fetch_optional(raise.bind(scope.id)).await?.ok_or(StoreError::NotFound(format::kind(scope.kind)))?;
+    limits_changed(change, scope, row.unsigned("version")?).await
 }
 
 /// Schedules the revocation of a secret in the ledger at `due_wall_us`.
-pub(super) async fn ends(
-    change: &mut Change,
+pub(super) async fn schedule_revocation(
+    change: &mut DbTransaction,
     key: [u8; 16],
     hash: &KeyHash,
     due_wall_us: u64,
@@ -69,7 +70,7 @@ pub(super) async fn ends(
     let insert = sql("INSERT INTO outbox (kind, scope_kind, scope_id, version, created_at, key_hash, due_at) \
                       VALUES ('revoke', 'key', $1, 0, $2, $3, $4)")
     .bind(key)
-    .bind(agreed_us())
+    .bind(cluster_wall_us())
     .bind(hash.0)
     .bind(due_wall_us);
     change.run(insert).await?;
@@ -84,9 +85,9 @@ impl Store {
                          WHERE due_at > 0 AND due_at <= $1 ORDER BY due_at, id LIMIT $2) AS ended UNION ALL \
                          SELECT * FROM (SELECT id, kind, scope_kind, scope_id, key_hash FROM outbox \
                          WHERE due_at = 0 ORDER BY id LIMIT $2) AS changed")
-        .bind(agreed_us())
-        .bind(BATCH);
-        let rows = self.all(query).await?;
+        .bind(cluster_wall_us())
+        .bind(BATCH_SIZE);
+        let rows = self.fetch_all(query).await?;
         rows.iter()
             .map(|row| {
                 let what = match row.optional_bytes("key_hash")? {
@@ -96,7 +97,7 @@ impl Store {
                         id: row.bytes("scope_id")?,
                     }),
                 };
-                Ok(OutboxRow { id: row.whole("id")?, what })
+                Ok(OutboxRow { id: row.unsigned("id")?, what })
             })
             .collect()
     }

@@ -2,18 +2,19 @@
 
 use super::admin_settings::{self, Update};
 use super::audit::{self, Actor, Target};
-use super::keys::some;
+use super::keys::non_empty;
 use super::rows::{self, LIMIT_COLUMNS};
 use super::{
-    ListPage, Once, PAGE, Store, StoreError, commit, fresh, having, idempotency, new_id, outbox, place, profiles, whose,
+    IdempotentRequest, ListPage, PAGE_SIZE, Store, StoreError, check_version, commit, idempotency, name_filter, new_id,
+    outbox, owner_filter, page_cursor, profiles,
 };
-use crate::db::Change;
-use crate::db::sql::{Query, Row, insertion, sql, sql_among, sql_of};
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, Row, dynamic_sql, insert_sql, sql, sql_with_list};
 use crate::format;
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
 use crate::identity::scopes::Role;
-use base::clock::{agreed_us, wall_us};
+use base::clock::{cluster_wall_us, wall_us};
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -40,14 +41,14 @@ impl Store {
             (ScopeKind::Team, "SELECT id, name FROM teams WHERE id IN ({})"),
         ] {
             let ids: Vec<_> = of.iter().filter(|scope| scope.kind == kind).map(|scope| scope.id).collect();
-            for ids in ids.chunks(PAGE as usize) {
-                for row in self.all(sql_among(text, ids.iter().copied())).await? {
+            for ids in ids.chunks(PAGE_SIZE as usize) {
+                for row in self.fetch_all(sql_with_list(text, ids.iter().copied())).await? {
                     names.insert(Scope { kind, id: row.bytes("id")? }, row.text("name")?);
                 }
             }
         }
-        for scope in of.iter().filter(|scope| scope.is_of_models()) {
-            if let Some(owner) = self.owner_of_models(*scope).await? {
+        for scope in of.iter().filter(|scope| scope.is_per_model()) {
+            if let Some(owner) = self.model_quota_owner(*scope).await? {
                 names.insert(*scope, format!("{} for {}", owner.name, owner.models.join(", ")));
             }
         }
@@ -57,14 +58,14 @@ impl Store {
     pub(in crate::identity) async fn create_owner(
         &self,
         new: NewOwner,
-        once: Option<&Once>,
+        once: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
-        let new = new.checked()?;
+        let new = new.validate()?;
         let mut change = self.begin().await?;
         let id = new_id()?;
         insert(&mut change, id, &new, actor).await?;
-        idempotency::note(&mut change, once, &hex::encode(id)).await?;
+        idempotency::record_result(&mut change, once, &hex::encode(id)).await?;
         commit(change).await?;
         self.owner(new.kind, &OwnerRef::Id(id)).await
     }
@@ -82,8 +83,8 @@ impl Store {
         for (at, new) in new {
             // Check for conflicts before inserting, because PostgreSQL aborts the transaction when it rejects a row.
             // The check also sees earlier users of this batch, so it finds duplicate names.
-            let made = match new.checked() {
-                Ok(new) => match in_the_way(&mut change, None, &new).await? {
+            let made = match new.validate() {
+                Ok(new) => match conflicting_field(&mut change, None, &new).await? {
                     None => insert(&mut change, new_id()?, &new, actor).await,
                     Some(field) => Err(StoreError::duplicate(field, new.kind, &new.name)),
                 },
@@ -102,21 +103,21 @@ impl Store {
     }
 
     /// Returns the teams to which a user can bill requests, starting with the user's current team.
-    pub(in crate::identity) async fn teams_of(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
+    pub(in crate::identity) async fn user_teams(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
         let query = sql(
             "SELECT t.id, t.name FROM teams AS t JOIN users AS u ON u.id = $1 WHERE t.disabled_at IS NULL AND (t.id = u.team_id \
                          OR t.id IN (SELECT team_id FROM more_teams WHERE user_id = $1)) ORDER BY CASE WHEN t.id = u.team_id THEN 0 ELSE 1 END, t.name",
         );
-        self.all(query.bind(user)).await?.iter().map(|row| Ok((row.bytes("id")?, row.text("name")?))).collect()
+        self.fetch_all(query.bind(user)).await?.iter().map(|row| Ok((row.bytes("id")?, row.text("name")?))).collect()
     }
 
     pub(in crate::identity) async fn owner(&self, kind: ScopeKind, which: &OwnerRef) -> Result<Owner, StoreError> {
-        rows::person(kind, &one(self.all(by(kind, which)).await?, kind)?)
+        rows::read_owner(kind, &single_row(self.fetch_all(owner_query(kind, which)).await?, kind)?)
     }
 
     pub(super) async fn find_owner(&self, of: Scope) -> Result<Option<Owner>, StoreError> {
-        let rows = self.all(by(of.kind, &OwnerRef::Id(of.id))).await?;
-        rows.first().map(|row| rows::person(of.kind, row)).transpose()
+        let rows = self.fetch_all(owner_query(of.kind, &OwnerRef::Id(of.id))).await?;
+        rows.first().map(|row| rows::read_owner(of.kind, row)).transpose()
     }
 
     pub(in crate::identity) async fn owners(
@@ -128,15 +129,15 @@ impl Store {
             ScopeKind::Team => "SELECT created_at FROM teams WHERE id = $1",
             _ => "SELECT created_at FROM users WHERE id = $1",
         };
-        let (made, id) = place(self, made, *after).await?;
-        let (named, mut values) = having(part);
-        let of_team = whose(if kind == ScopeKind::Team { "id" } else { "team_id" }, *team, &mut values);
-        let query = sql_of(format!(
+        let (made, id) = page_cursor(self, made, *after).await?;
+        let (named, mut values) = name_filter(part);
+        let of_team = owner_filter(if kind == ScopeKind::Team { "id" } else { "team_id" }, *team, &mut values);
+        let query = dynamic_sql(format!(
             "{} WHERE (created_at, id) > ($1, $2) AND disabled_at IS NULL {named}{of_team}ORDER BY created_at, id LIMIT $3",
             select(kind)
         ));
-        let rows = self.all(query.bind(made).bind(id).bind(u64::from(PAGE)).bind_all(values)).await?;
-        rows.iter().map(|row| rows::person(kind, row)).collect()
+        let rows = self.fetch_all(query.bind(made).bind(id).bind(u64::from(PAGE_SIZE)).bind_all(values)).await?;
+        rows.iter().map(|row| rows::read_owner(kind, row)).collect()
     }
 
     pub(in crate::identity) async fn update_owner(
@@ -164,19 +165,24 @@ impl Store {
         };
         let mut change = self.begin().await?;
         if change.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
-            note(&mut change, actor, "remove", scope, name, &json!({})).await?;
+            record_audit(&mut change, actor, "remove", scope, name, &json!({})).await?;
         }
         commit(change).await
     }
 }
 
-pub(super) async fn insert(change: &mut Change, id: [u8; 16], new: &NewOwner, actor: &Actor) -> Result<(), StoreError> {
+pub(super) async fn insert(
+    change: &mut DbTransaction,
+    id: [u8; 16],
+    new: &NewOwner,
+    actor: &Actor,
+) -> Result<(), StoreError> {
     let scope = Scope { kind: new.kind, id };
     team_exists(change, new.team).await?;
     profiles::exists(change, "member_profile", &new.members.profile).await?;
     free_name(change, new.kind, &new.name).await?;
-    let profile = some(&new.profile);
-    let limits = profiles::bound(change, [None, profile], &LimitsChange::default(), new.limits).await?;
+    let profile = non_empty(&new.profile);
+    let limits = profiles::apply_profile(change, [None, profile], &LimitsChange::default(), new.limits).await?;
     let insert = sql(match new.kind {
         ScopeKind::Team => {
             "INSERT INTO teams (id, name, version, created_at, updated_at, profile, suspended_at, tag, member_profile, member_models, \
@@ -188,33 +194,34 @@ pub(super) async fn insert(change: &mut Change, id: [u8; 16], new: &NewOwner, ac
         }
     });
     let insert = insert.bind(scope.id).bind(new.name.as_str()).bind(wall_us()).bind(profile).bind(new.suspended_at);
-    let insert = insert.bind(some(&new.tag));
-    let mut insert = with_person(insert, new);
+    let insert = insert.bind(non_empty(&new.tag));
+    let mut insert = bind_owner_fields(insert, new);
     if new.kind == ScopeKind::User {
         let settings = admin_settings::initial(&new.restrictions(), actor);
         insert = insert.bind(settings.encode().as_str()).bind(actor.stored_role().as_str());
     }
     change.run(insert).await.map_err(|error| StoreError::for_write(error, new.kind, &new.name))?;
     set_limits(change, scope, &limits, 1).await?;
-    note(change, actor, "create", scope, &new.name, &detail(new)).await
+    record_audit(change, actor, "create", scope, &new.name, &detail(new)).await
 }
 
 /// Updates a user or a team and returns its ID.
 pub(super) async fn update(
-    change: &mut Change,
+    change: &mut DbTransaction,
     kind: ScopeKind,
     which: &OwnerRef,
     asked: &OwnerChange,
     actor: &Actor,
 ) -> Result<[u8; 16], StoreError> {
-    let old = rows::person(kind, &one(change.all(by(kind, which)).await?, kind)?)?;
-    fresh(asked.version, old.version)?;
+    let old = rows::read_owner(kind, &single_row(change.fetch_all(owner_query(kind, which)).await?, kind)?)?;
+    check_version(asked.version, old.version)?;
     let was = detail(&old.as_new());
-    let mut new = asked.over(old.as_new(), wall_us());
-    let profile = some(&new.profile).map(str::to_owned);
+    let mut new = asked.apply_to(old.as_new(), wall_us());
+    let profile = non_empty(&new.profile).map(str::to_owned);
     new.limits =
-        profiles::bound(change, [old.profile.as_deref(), profile.as_deref()], &asked.limits, old.limits).await?;
-    let new = new.checked()?;
+        profiles::apply_profile(change, [old.profile.as_deref(), profile.as_deref()], &asked.limits, old.limits)
+            .await?;
+    let new = new.validate()?;
     team_exists(change, new.team).await?;
     profiles::exists(change, "member_profile", &new.members.profile).await?;
     free_name(change, kind, &new.name).await?;
@@ -230,9 +237,9 @@ pub(super) async fn update(
         }
     });
     let update = update.bind(old.scope.id).bind(old.version).bind(new.name.as_str()).bind(wall_us());
-    let update = update.bind(profile.as_deref()).bind(new.suspended_at).bind(some(&new.tag));
-    let updated = change.run(with_person(update, &new)).await;
-    untouched(updated.map_err(|error| StoreError::for_write(error, kind, &new.name))?, old.version)?;
+    let update = update.bind(profile.as_deref()).bind(new.suspended_at).bind(non_empty(&new.tag));
+    let updated = change.run(bind_owner_fields(update, &new)).await;
+    check_updated(updated.map_err(|error| StoreError::for_write(error, kind, &new.name))?, old.version)?;
     if kind == ScopeKind::User {
         record_origin(change, &old, &new, asked, actor).await?;
     }
@@ -241,14 +248,14 @@ pub(super) async fn update(
     }
     set_limits(change, old.scope, &new.limits, old.version + 1).await?;
     if !asked.limits.beyond_profile {
-        note(change, actor, "update", old.scope, &new.name, &audit::with_before(detail(&new), &was)).await?;
+        record_audit(change, actor, "update", old.scope, &new.name, &audit::with_before(detail(&new), &was)).await?;
     }
     Ok(old.scope.id)
 }
 
 /// Stores who set a user's restrictions and email address, and keeps older tokens from undoing an admin's change of role or team.
 async fn record_origin(
-    change: &mut Change,
+    change: &mut DbTransaction,
     old: &Owner,
     new: &NewOwner,
     asked: &OwnerChange,
@@ -268,17 +275,22 @@ async fn record_origin(
         "UPDATE users SET admin_settings = $2, email_set_by = $3, claims_after = coalesce($4, claims_after) WHERE id = $1",
     );
     let update = update.bind(old.scope.id).bind(settings.encode().as_str()).bind(email_set_by.map(Role::as_str));
-    change.run(update.bind(changes_rights.then(|| agreed_us() / 1_000_000 + 1))).await?;
+    change.run(update.bind(changes_rights.then(|| cluster_wall_us() / 1_000_000 + 1))).await?;
     Ok(())
 }
 
 /// Returns the limits of a user or a team.
-pub(super) async fn limits_of(change: &mut Change, kind: ScopeKind, id: [u8; 16]) -> Result<Limits, StoreError> {
-    Ok(rows::person(kind, &one(change.all(by(kind, &OwnerRef::Id(id))).await?, kind)?)?.limits)
+pub(super) async fn load_limits(
+    change: &mut DbTransaction,
+    kind: ScopeKind,
+    id: [u8; 16],
+) -> Result<Limits, StoreError> {
+    Ok(rows::read_owner(kind, &single_row(change.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)?
+        .limits)
 }
 
 /// Binds the user-specific or team-specific values after all other values.
-fn with_person(query: Query, new: &NewOwner) -> Query {
+fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
     match new.kind {
         ScopeKind::Team => {
             let MemberKeys { profile, models, priority, most } = &new.members;
@@ -286,7 +298,7 @@ fn with_person(query: Query, new: &NewOwner) -> Query {
             let models = list(models);
             let regions = list(&new.regions);
             query
-                .bind(some(profile))
+                .bind(non_empty(profile))
                 .bind(models.as_deref())
                 .bind(priority.map(|priority| u64::from(priority.0)))
                 .bind(Some(*most).filter(|most| *most > 0))
@@ -298,8 +310,8 @@ fn with_person(query: Query, new: &NewOwner) -> Query {
 }
 
 /// Returns the field whose value another user or team already has, if any.
-pub(super) async fn in_the_way(
-    change: &mut Change,
+pub(super) async fn conflicting_field(
+    change: &mut DbTransaction,
     id: Option<[u8; 16]>,
     new: &NewOwner,
 ) -> Result<Option<&'static str>, StoreError> {
@@ -308,17 +320,17 @@ pub(super) async fn in_the_way(
         ScopeKind::Team => "SELECT id FROM teams WHERE name = $1 AND disabled_at IS NULL",
         _ => "SELECT id FROM users WHERE name = $1 AND disabled_at IS NULL",
     });
-    if change.first(named.bind(new.name.as_str())).await?.map_or(Ok(false), is_other)? {
+    if change.fetch_optional(named.bind(new.name.as_str())).await?.map_or(Ok(false), is_other)? {
         return Ok(Some("name"));
     }
     let Some(email) = new.email.as_deref() else { return Ok(None) };
-    let addressed = change.first(sql("SELECT id FROM users WHERE email = $1").bind(email)).await?;
+    let addressed = change.fetch_optional(sql("SELECT id FROM users WHERE email = $1").bind(email)).await?;
     Ok(addressed.map_or(Ok(false), is_other)?.then_some("email"))
 }
 
 /// Frees a name that belongs to a removed user or team so that it can be reused. The removed owner appears as
 /// `NAME (removed ID)` in reports from then on.
-async fn free_name(change: &mut Change, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
+async fn free_name(change: &mut DbTransaction, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
     let (find, rename) = match kind {
         ScopeKind::Team => (
             "SELECT id FROM teams WHERE name = $1 AND disabled_at IS NOT NULL",
@@ -329,7 +341,7 @@ async fn free_name(change: &mut Change, kind: ScopeKind, name: &str) -> Result<(
             "UPDATE users SET name = $2 WHERE id = $1",
         ),
     };
-    let Some(row) = change.first(sql(find).bind(name)).await? else { return Ok(()) };
+    let Some(row) = change.fetch_optional(sql(find).bind(name)).await? else { return Ok(()) };
     let id: [u8; 16] = row.bytes("id")?;
     let left = format!("{name} (removed {})", &hex::encode(id)[..8]);
     change.run(sql(rename).bind(id).bind(left.as_str())).await?;
@@ -340,33 +352,35 @@ fn select(kind: ScopeKind) -> &'static str {
     if kind == ScopeKind::Team { &TEAMS } else { &USERS }
 }
 
-fn by(kind: ScopeKind, which: &OwnerRef) -> Query {
+fn owner_query(kind: ScopeKind, which: &OwnerRef) -> Query {
     let select = select(kind);
     match which {
-        OwnerRef::Id(id) => sql_of(format!("{select} WHERE id = $1")).bind(*id),
+        OwnerRef::Id(id) => dynamic_sql(format!("{select} WHERE id = $1")).bind(*id),
         OwnerRef::Email(email) if kind == ScopeKind::User => {
             // An email address takes precedence over a name, because a team lead can give a user any name.
             let order = "ORDER BY CASE WHEN email = $1 THEN 0 ELSE 1 END";
-            sql_of(format!("{select} WHERE email = $1 OR name = $1 {order} LIMIT 1")).bind(email.as_str())
+            dynamic_sql(format!("{select} WHERE email = $1 OR name = $1 {order} LIMIT 1")).bind(email.as_str())
         }
-        OwnerRef::Name(name) | OwnerRef::Email(name) => sql_of(format!("{select} WHERE name = $1")).bind(name.as_str()),
+        OwnerRef::Name(name) | OwnerRef::Email(name) => {
+            dynamic_sql(format!("{select} WHERE name = $1")).bind(name.as_str())
+        }
     }
 }
 
-fn one(mut rows: Vec<Row>, kind: ScopeKind) -> Result<Row, StoreError> {
+fn single_row(mut rows: Vec<Row>, kind: ScopeKind) -> Result<Row, StoreError> {
     if rows.is_empty() { Err(StoreError::NotFound(format::kind(kind))) } else { Ok(rows.remove(0)) }
 }
 
 /// Returns a `Stale` error if an update affected no rows, which means that a concurrent update came first.
-fn untouched(rows: u64, version: u64) -> Result<(), StoreError> {
+fn check_updated(rows: u64, version: u64) -> Result<(), StoreError> {
     if rows == 0 { Err(StoreError::Stale { now: version + 1 }) } else { Ok(()) }
 }
 
-async fn team_exists(change: &mut Change, team: Option<[u8; 16]>) -> Result<(), StoreError> {
+async fn team_exists(change: &mut DbTransaction, team: Option<[u8; 16]>) -> Result<(), StoreError> {
     let Some(team) = team else { return Ok(()) };
     let query = sql("SELECT id FROM teams WHERE id = $1 AND disabled_at IS NULL").bind(team);
     change
-        .first(query)
+        .fetch_optional(query)
         .await?
         .ok_or_else(|| {
             StoreError::invalid("team", "The specified team does not exist. Create it with `gateway team create NAME`.")
@@ -374,17 +388,17 @@ async fn team_exists(change: &mut Change, team: Option<[u8; 16]>) -> Result<(), 
         .map(drop)
 }
 
-async fn set_limits(change: &mut Change, scope: Scope, limits: &Limits, version: u64) -> Result<(), StoreError> {
+async fn set_limits(change: &mut DbTransaction, scope: Scope, limits: &Limits, version: u64) -> Result<(), StoreError> {
     let kind = format::kind(scope.kind);
     let delete = sql("DELETE FROM tenant_limits WHERE scope_kind = $1 AND scope_id = $2");
     change.run(delete.bind(kind).bind(scope.id)).await?;
-    let insert = insertion("tenant_limits", &["scope_kind, scope_id", &LIMIT_COLUMNS].join(", "));
+    let insert = insert_sql("tenant_limits", &["scope_kind, scope_id", &LIMIT_COLUMNS].join(", "));
     change.run(insert.bind(kind).bind(scope.id).bind_all(rows::limit_values(limits))).await?;
     outbox::limits_changed(change, scope, version).await
 }
 
-async fn note(
-    change: &mut Change,
+async fn record_audit(
+    change: &mut DbTransaction,
     actor: &Actor,
     did: &str,
     scope: Scope,
@@ -393,12 +407,12 @@ async fn note(
 ) -> Result<(), StoreError> {
     let kind = format::kind(scope.kind);
     let target = Target { kind, id: &hex::encode(scope.id), name };
-    audit::note(change, actor, &format!("{kind}.{did}"), target, detail).await
+    audit::record_event(change, actor, &format!("{kind}.{did}"), target, detail).await
 }
 
 fn detail(new: &NewOwner) -> Value {
     let mut detail = json!({
-        "limits": new.limits, "profile": some(&new.profile), "suspended_at": new.suspended_at, "tag": some(&new.tag),
+        "limits": new.limits, "profile": non_empty(&new.profile), "suspended_at": new.suspended_at, "tag": non_empty(&new.tag),
     });
     if new.kind == ScopeKind::User {
         detail["email"] = new.email.as_deref().into();
@@ -406,7 +420,7 @@ fn detail(new: &NewOwner) -> Value {
         detail["team"] = new.team.map(hex::encode).into();
     } else if new.members != MemberKeys::default() {
         let MemberKeys { profile, models, priority, most } = &new.members;
-        detail["member_profile"] = some(profile).into();
+        detail["member_profile"] = non_empty(profile).into();
         detail["member_models"] = models.clone().into();
         detail["member_priority"] = priority.map(|priority| priority.0).into();
         detail["member_keys"] = (*most).into();

@@ -1,10 +1,10 @@
 //! SQL storage for the end users and the billing teams that requests specify.
 
 use super::audit::Actor;
-use super::owners::{in_the_way, insert};
+use super::owners::{conflicting_field, insert};
 use super::{Store, StoreError, commit, rows};
 use crate::db::sql::sql;
-use crate::identity::key::{NAME_CHARS_MAX, fitting_name};
+use crate::identity::key::{NAME_CHARS_MAX, sanitize_name};
 use crate::identity::owners::{NewOwner, Owner};
 use ledger::model::{Scope, ScopeKind};
 
@@ -13,7 +13,7 @@ const KEY_CHARS_MAX: usize = 16;
 
 impl Store {
     /// Returns the end user with this name in a key's requests, and creates the user if necessary.
-    pub(in crate::identity) async fn named_person(
+    pub(in crate::identity) async fn ensure_end_user(
         &self,
         person: Scope,
         key: [u8; 16],
@@ -22,29 +22,29 @@ impl Store {
         if let Some(known) = self.find_owner(person).await? {
             return Ok(Some(known));
         }
-        match self.make_person(person, key, name).await {
+        match self.create_end_user(person, key, name).await {
             // A conflict means that another request created the user first.
             Ok(()) | Err(StoreError::Conflict { .. }) => self.find_owner(person).await,
             Err(error) => Err(error),
         }
     }
 
-    async fn make_person(&self, person: Scope, key: [u8; 16], name: &str) -> Result<(), StoreError> {
+    async fn create_end_user(&self, person: Scope, key: [u8; 16], name: &str) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
         let of_key = sql("SELECT name, key_prefix, team_id, people_profile FROM api_keys WHERE id = $1").bind(key);
-        let row = change.first(of_key).await?.ok_or(StoreError::NotFound("key"))?;
+        let row = change.fetch_optional(of_key).await?.ok_or(StoreError::NotFound("key"))?;
         let key_name = row.text("name")?;
         // Include the key in the name, so that a request cannot take the name of a regular user.
-        let with = |end: &str| format!("{} ({end})", fitting_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
+        let with = |end: &str| format!("{} ({end})", sanitize_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
         let mut new = NewOwner {
             team: row.optional_bytes("team_id")?,
             profile: row.optional_text("people_profile")?.unwrap_or_default(),
-            ..NewOwner::named(ScopeKind::User, &with(&fitting_name(&key_name, KEY_CHARS_MAX)))
+            ..NewOwner::named(ScopeKind::User, &with(&sanitize_name(&key_name, KEY_CHARS_MAX)))
         };
-        if in_the_way(&mut change, None, &new).await?.is_some() {
+        if conflicting_field(&mut change, None, &new).await?.is_some() {
             new.name = with(&hex::encode(&person.id[..6]));
         }
-        insert(&mut change, person.id, &new.checked()?, &Actor::user(&key_name, &row.text("key_prefix")?)).await?;
+        insert(&mut change, person.id, &new.validate()?, &Actor::user(&key_name, &row.text("key_prefix")?)).await?;
         let origin = format!("key:{}", hex::encode(key));
         change.run(sql("UPDATE users SET origin = $2 WHERE id = $1").bind(person.id).bind(origin.as_str())).await?;
         commit(change).await
@@ -52,7 +52,7 @@ impl Store {
 
     /// Returns the team with this name or ID, if this user's key can bill it. A key with an assigned team can bill only
     /// that team.
-    pub(in crate::identity) async fn paying_team(
+    pub(in crate::identity) async fn billing_team(
         &self,
         key: [u8; 16],
         user: [u8; 16],
@@ -60,11 +60,11 @@ impl Store {
     ) -> Result<Option<Owner>, StoreError> {
         let query = sql("SELECT k.team_id, k.team_fixed, k.fallback_priority, t.name FROM api_keys AS k \
                          LEFT JOIN teams AS t ON t.id = k.team_id WHERE k.id = $1");
-        let Some(row) = self.database.first(query.bind(key)).await? else { return Ok(None) };
+        let Some(row) = self.database.fetch_optional(query.bind(key)).await? else { return Ok(None) };
         let teams = match row.optional_bytes("team_id")? {
             Some(team) => vec![(team, row.text("name")?)],
-            None if row.optional_whole("team_fixed")?.is_some() => Vec::new(),
-            None => self.teams_of(user).await?,
+            None if row.optional_unsigned("team_fixed")?.is_some() => Vec::new(),
+            None => self.user_teams(user).await?,
         };
         let Some((id, _)) = teams.into_iter().find(|(id, name)| name == named || hex::encode(id) == named) else {
             return Ok(None);

@@ -2,7 +2,7 @@
 
 use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, commit};
-use crate::db::sql::{Query, Row, Value, sql, sql_of};
+use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
 use crate::identity::limits::LIMIT_MAX;
 use gateway_config::prices::{OPTIONAL_PRICES, Price, Rate};
 use serde_json::json;
@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 /// The maximum length of a model name, in characters.
 const MODEL_CHARS_MAX: usize = 200;
 /// The number of prices inserted per statement.
-const PRICES_AT_ONCE: usize = 50;
+const PRICES_PER_INSERT: usize = 50;
 /// The maximum number of model names in the audit event of an import.
-const NAMED_MAX: usize = 100;
+const AUDIT_NAMES_MAX: usize = 100;
 /// The columns of a price, in the order in which they are bound.
 const COLUMNS: [&str; 7] = [
     "model",
@@ -57,7 +57,7 @@ impl Store {
         let query = sql("SELECT model, valid_from, prompt_nano_usd_per_1k, completion_nano_usd_per_1k, \
                          cached_nano_usd_per_1k, terms, is_imported FROM prices WHERE provider = '' \
                          ORDER BY model, valid_from");
-        self.all(query).await?.iter().map(read).collect()
+        self.fetch_all(query).await?.iter().map(read).collect()
     }
 
     /// Sets a model's price, effective from `valid_from`. Replaces an existing price with the same start time.
@@ -87,7 +87,7 @@ impl Store {
         let mut change = self.begin().await?;
         if corrects {
             let old = sql("SELECT * FROM prices WHERE provider = '' AND model = $1").bind(model.as_str());
-            let old = change.all(old).await?;
+            let old = change.fetch_all(old).await?;
             let old: BTreeMap<u64, Price> =
                 old.iter().map(|row| read(row).map(|old| (old.valid_from, old.price))).collect::<Result<_, _>>()?;
             let insert = sql(
@@ -97,13 +97,14 @@ impl Store {
             let insert = insert.bind(now).bind(actor.to_string().as_str()).bind(model.as_str()).bind(*valid_from);
             change.run(insert.bind(json!(old).to_string().as_str())).await?;
         }
-        change.run(insertion(1).bind_all(values(model, price, *valid_from, false))).await?;
+        change.run(insert_query(1).bind_all(values(model, price, *valid_from, false))).await?;
         let mut detail = json!({ "price": price, "valid_from": valid_from });
         if let Some(before) = before {
             detail["before"] = json!(before);
-            detail["before"]["from"] = crate::format::moment(*valid_from).into();
+            detail["before"]["from"] = crate::format::rfc3339(*valid_from).into();
         }
-        audit::note(&mut change, actor, "price.set", Target { kind: "price", id: model, name: model }, &detail).await?;
+        audit::record_event(&mut change, actor, "price.set", Target { kind: "price", id: model, name: model }, &detail)
+            .await?;
         commit(change).await?;
         Ok(corrects.then_some(now))
     }
@@ -118,24 +119,27 @@ impl Store {
         prices.iter().try_for_each(|(model, price)| check(model, price))?;
         let mut change = self.begin().await?;
         let all: Vec<_> = prices.iter().collect();
-        for some in all.chunks(PRICES_AT_ONCE) {
+        for some in all.chunks(PRICES_PER_INSERT) {
             let values = some.iter().flat_map(|(model, price)| values(model, price, valid_from, true));
-            change.run(insertion(some.len()).bind_all(values)).await?;
+            change.run(insert_query(some.len()).bind_all(values)).await?;
         }
-        let first: Vec<&String> = prices.keys().take(NAMED_MAX).collect();
+        let first: Vec<&String> = prices.keys().take(AUDIT_NAMES_MAX).collect();
         let detail = json!({ "prices": prices.len(), "models": first, "valid_from": valid_from });
-        audit::note(&mut change, actor, "price.import", Target { kind: "price", id: "", name: "" }, &detail).await?;
+        audit::record_event(&mut change, actor, "price.import", Target { kind: "price", id: "", name: "" }, &detail)
+            .await?;
         commit(change).await
     }
 
     /// Returns whether the built-in list prices apply. Until an admin decides, they apply unless an earlier release created a key or a user.
     pub(in crate::identity) async fn list_price_setting(&self) -> Result<ListPriceSetting, StoreError> {
         let decided = sql("SELECT terms FROM prices WHERE provider = $1").bind(LIST_PRICES);
-        if let Some(row) = self.database.first(decided).await? {
+        if let Some(row) = self.database.fetch_optional(decided).await? {
             return Ok(ListPriceSetting { is_enabled: row.text("terms")? == "enabled", is_explicit: true });
         }
-        let old_key =
-            self.database.first(sql("SELECT created_at FROM api_keys WHERE creator_role IS NULL LIMIT 1")).await?;
+        let old_key = self
+            .database
+            .fetch_optional(sql("SELECT created_at FROM api_keys WHERE creator_role IS NULL LIMIT 1"))
+            .await?;
         Ok(ListPriceSetting { is_enabled: old_key.is_none() && !self.is_upgraded_install().await?, is_explicit: false })
     }
 
@@ -148,7 +152,7 @@ impl Store {
         );
         change.run(upsert.bind(LIST_PRICES).bind(if is_enabled { "enabled" } else { "disabled" })).await?;
         let target = Target { kind: "price", id: "", name: "" };
-        audit::note(&mut change, actor, "price.builtin", target, &json!({ "enabled": is_enabled })).await?;
+        audit::record_event(&mut change, actor, "price.builtin", target, &json!({ "enabled": is_enabled })).await?;
         commit(change).await
     }
 
@@ -160,20 +164,20 @@ impl Store {
             return Err(StoreError::NotFound("price"));
         }
         let target = Target { kind: "price", id: model, name: model };
-        audit::note(&mut change, actor, "price.remove", target, &json!({})).await?;
+        audit::record_event(&mut change, actor, "price.remove", target, &json!({})).await?;
         commit(change).await
     }
 }
 
 /// Builds a statement that inserts or replaces this number of prices.
-fn insertion(prices: usize) -> Query {
+fn insert_query(prices: usize) -> Query {
     let places = |price: usize| {
         let places = (1..=COLUMNS.len()).map(|column| format!("${}", price * COLUMNS.len() + column));
         format!("('', {})", places.collect::<Vec<_>>().join(", "))
     };
     let rows = (0..prices).map(places).collect::<Vec<_>>().join(", ");
     let replaced = COLUMNS[2..].iter().map(|column| format!("{column} = excluded.{column}"));
-    sql_of(format!(
+    dynamic_sql(format!(
         "INSERT INTO prices (provider, {}) VALUES {rows} ON CONFLICT (provider, model, valid_from) DO UPDATE SET {}",
         COLUMNS.join(", "),
         replaced.collect::<Vec<_>>().join(", ")
@@ -220,9 +224,9 @@ fn check(model: &str, price: &Price) -> Result<(), StoreError> {
 
 fn read(row: &Row) -> Result<StoredPrice, StoreError> {
     let of_columns = Price {
-        input_nano_usd_per_1k: row.whole("prompt_nano_usd_per_1k")?,
-        output_nano_usd_per_1k: row.whole("completion_nano_usd_per_1k")?,
-        cached_input_nano_usd_per_1k: row.whole("cached_nano_usd_per_1k")?,
+        input_nano_usd_per_1k: row.unsigned("prompt_nano_usd_per_1k")?,
+        output_nano_usd_per_1k: row.unsigned("completion_nano_usd_per_1k")?,
+        cached_input_nano_usd_per_1k: row.unsigned("cached_nano_usd_per_1k")?,
         ..Price::default()
     };
     // If this build cannot parse the terms that a newer build wrote, fall back to the price columns.
@@ -234,8 +238,8 @@ fn read(row: &Row) -> Result<StoredPrice, StoreError> {
     });
     Ok(StoredPrice {
         model: row.text("model")?,
-        valid_from: row.whole("valid_from")?,
-        is_imported: row.whole("is_imported")? > 0 && terms.is_some(),
+        valid_from: row.unsigned("valid_from")?,
+        is_imported: row.unsigned("is_imported")? > 0 && terms.is_some(),
         price: terms.unwrap_or(of_columns).or_free(),
     })
 }

@@ -4,20 +4,20 @@
 //! Updating a profile updates all copies in one transaction.
 
 use super::audit::{self, Actor, Target};
-use super::rows::{self, FIRST_SOFT, MORE_SOFT};
+use super::rows::{self, BASE_SOFT_BITS, EXTRA_SOFT_COLUMN};
 use super::{Store, StoreError, commit};
-use crate::db::Change;
-use crate::db::sql::{Query, Row, Value, sql, sql_of};
+use crate::db::DbTransaction;
+use crate::db::sql::{Query, Row, Value, dynamic_sql, sql};
 use crate::identity::key::check_name;
 use crate::identity::limit_table::{LIMITS, LimitRow};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::soft_quotas::SoftQuotas;
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use gateway_config::AllowedIps;
 use serde_json::Map;
 
 /// Groups of interdependent limits. A profile that sets one limit of a group controls the whole group.
-const TOGETHER: [&[&str]; 2] = [&["rps", "rpm", "burst_requests"], &["tpm", "burst_tokens"]];
+const LIMIT_GROUPS: [&[&str]; 2] = [&["rps", "rpm", "burst_requests"], &["tpm", "burst_tokens"]];
 
 /// A named set of limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub struct Profile {
 }
 
 /// The queries that count the keys, users and teams with a profile, in the order of [`Profile::had_by`].
-const HAD_BY: [&str; 3] = [
+const USE_COUNT_SQL: [&str; 3] = [
     "SELECT count(*) AS n FROM api_keys WHERE profile = $1 AND revoked_at IS NULL",
     "SELECT count(*) AS n FROM users WHERE profile = $1 AND disabled_at IS NULL",
     "SELECT count(*) AS n FROM teams WHERE profile = $1 AND disabled_at IS NULL",
@@ -45,12 +45,14 @@ impl Store {
     /// Returns all profiles, ordered by name.
     pub(in crate::identity) async fn profiles(&self) -> Result<Vec<Profile>, StoreError> {
         let mut profiles = Vec::new();
-        for row in self.all(sql("SELECT name, version, limits, allowed_ips FROM limit_profiles ORDER BY name")).await? {
+        for row in
+            self.fetch_all(sql("SELECT name, version, limits, allowed_ips FROM limit_profiles ORDER BY name")).await?
+        {
             let (name, limits, version) = read(&row)?;
             let mut had_by = [0; 3];
-            for (count, text) in had_by.iter_mut().zip(HAD_BY) {
-                let row = self.database.first(sql(text).bind(name.as_str())).await?;
-                *count = row.map_or(Ok(0), |row| row.whole("n"))?;
+            for (count, text) in had_by.iter_mut().zip(USE_COUNT_SQL) {
+                let row = self.database.fetch_optional(sql(text).bind(name.as_str())).await?;
+                *count = row.map_or(Ok(0), |row| row.unsigned("n"))?;
             }
             profiles.push(Profile {
                 name,
@@ -81,9 +83,10 @@ impl Store {
         }
         let mut change = self.begin().await?;
         let old = find(&mut change, name).await?;
-        let new = asked.over(old.unwrap_or_default());
+        let new = asked.apply_to(old.unwrap_or_default());
         new.check()?;
-        let row = change.first(sql("SELECT allowed_ips FROM limit_profiles WHERE name = $1").bind(name)).await?;
+        let row =
+            change.fetch_optional(sql("SELECT allowed_ips FROM limit_profiles WHERE name = $1").bind(name)).await?;
         let old_ips = row.map(|row| rows::allowed_ips(&row, "allowed_ips")).transpose()?.unwrap_or_default();
         let new_ips = allowed_ips.unwrap_or(&old_ips);
         if !LIMITS.iter().any(|row| sets(&new, row)) && new_ips.is_empty() {
@@ -98,23 +101,23 @@ impl Store {
                           allowed_ips = excluded.allowed_ips");
         change.run(insert.bind(name).bind(text.as_str()).bind(new_ips.encode().as_deref())).await?;
         if let Some(old) = old {
-            hand_down(&mut change, name, &old, &new).await?;
+            propagate_limits(&mut change, name, &old, &new).await?;
         }
         let detail = |limits: &Limits, ips: &AllowedIps| serde_json::json!({ "limits": limits, "allowed_ips": ips });
         let detail = match &old {
             Some(old) => audit::with_before(detail(&new, new_ips), &detail(old, &old_ips)),
             None => detail(&new, new_ips),
         };
-        note(&mut change, actor, "profile.set", name, &detail).await?;
+        record_audit(&mut change, actor, "profile.set", name, &detail).await?;
         commit(change).await
     }
 
     /// Deletes a profile that is not in use.
     pub(in crate::identity) async fn remove_profile(&self, name: &str, actor: &Actor) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
-        for text in HAD_BY {
-            let row = change.first(sql(text).bind(name)).await?;
-            if row.map_or(Ok(0), |row| row.whole("n"))? > 0 {
+        for text in USE_COUNT_SQL {
+            let row = change.fetch_optional(sql(text).bind(name)).await?;
+            if row.map_or(Ok(0), |row| row.unsigned("n"))? > 0 {
                 let problem = format!(
                     "Profile \"{name}\" is in use. Assign its keys, users and teams another profile, or `--profile \
                      none`, before you delete it."
@@ -124,7 +127,7 @@ impl Store {
         }
         let of_members =
             sql("SELECT id FROM teams WHERE member_profile = $1 AND disabled_at IS NULL LIMIT 1").bind(name);
-        if change.first(of_members).await?.is_some() {
+        if change.fetch_optional(of_members).await?.is_some() {
             let problem = format!(
                 "Profile \"{name}\" is the member profile of a team. Run `gateway team update TEAM --member-profile \
                  none` before you delete it."
@@ -133,7 +136,7 @@ impl Store {
         }
         let of_people =
             sql("SELECT id FROM api_keys WHERE people_profile = $1 AND revoked_at IS NULL LIMIT 1").bind(name);
-        if change.first(of_people).await?.is_some() {
+        if change.fetch_optional(of_people).await?.is_some() {
             let problem = format!(
                 "Profile \"{name}\" is the end-user profile of a key. Run `gateway key update KEY --end-user-profile \
                  none` before you delete it."
@@ -143,29 +146,29 @@ impl Store {
         if change.run(sql("DELETE FROM limit_profiles WHERE name = $1").bind(name)).await? == 0 {
             return Err(StoreError::NotFound("profile"));
         }
-        note(&mut change, actor, "profile.remove", name, &serde_json::json!({})).await?;
+        record_audit(&mut change, actor, "profile.remove", name, &serde_json::json!({})).await?;
         commit(change).await
     }
 }
 
 /// Returns the limits that result from an update in which the profile changes from `before` to `after`. The new profile
 /// determines the limits that it sets, and `asked` applies to all other limits.
-pub(super) async fn bound(
-    change: &mut Change,
+pub(super) async fn apply_profile(
+    change: &mut DbTransaction,
     [before, after]: [Option<&str>; 2],
     asked: &LimitsChange,
     now: Limits,
 ) -> Result<Limits, StoreError> {
     if asked.beyond_profile {
-        return Ok(asked.over(now));
+        return Ok(asked.apply_to(now));
     }
     let mut own = now;
     if let Some(before) = before.filter(|before| Some(*before) != after)
         && let Some(profile) = find(change, before).await?
     {
-        own = given(&Limits::default(), &profile, own);
+        own = overlay_limits(&Limits::default(), &profile, own);
     }
-    let Some(name) = after else { return Ok(asked.over(own)) };
+    let Some(name) = after else { return Ok(asked.apply_to(own)) };
     let unknown = || {
         StoreError::invalid(
             "profile",
@@ -173,8 +176,8 @@ pub(super) async fn bound(
         )
     };
     let profile = find(change, name).await?.ok_or_else(unknown)?;
-    let clash = |(row, value): &(&LimitRow, u64)| sets(&profile, row) && row.of(&profile) != *value;
-    if let Some((row, _)) = asked.named().find(clash) {
+    let clash = |(row, value): &(&LimitRow, u64)| sets(&profile, row) && row.get(&profile) != *value;
+    if let Some((row, _)) = asked.entries().find(clash) {
         let problem = format!(
             "The limit `{}` is set by profile \"{name}\". Change the profile, or detach it with `--profile none`.",
             row.name
@@ -182,42 +185,42 @@ pub(super) async fn bound(
         return Err(StoreError::invalid(row.name, problem));
     }
     // If the profile is unchanged, keep the current values, which may include a temporary increase.
-    Ok(given(if before == after { &now } else { &profile }, &profile, asked.over(own)))
+    Ok(overlay_limits(if before == after { &now } else { &profile }, &profile, asked.apply_to(own)))
 }
 
 /// Returns whether a profile sets this limit.
 fn sets(profile: &Limits, row: &LimitRow) -> bool {
-    match TOGETHER.iter().find(|names| names.contains(&row.name)) {
-        None => row.of(profile) > 0,
-        Some(names) => LIMITS.iter().any(|row| names.contains(&row.name) && row.of(profile) > 0),
+    match LIMIT_GROUPS.iter().find(|names| names.contains(&row.name)) {
+        None => row.get(profile) > 0,
+        Some(names) => LIMITS.iter().any(|row| names.contains(&row.name) && row.get(profile) > 0),
     }
 }
 
 /// Returns `limits` with each limit that `by` sets replaced by its value in `from`.
-fn given(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
+fn overlay_limits(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
     let rows = || LIMITS.iter().filter(|row| sets(by, row));
-    rows().for_each(|row| row.set(&mut limits, row.of(from)));
+    rows().for_each(|row| row.set(&mut limits, row.get(from)));
     let kinds: Vec<_> = rows().filter_map(LimitRow::quota).collect();
     let own = limits.soft_quotas.iter().filter(|kind| !kinds.contains(kind));
     let soft = kinds.iter().copied().filter(|&kind| from.soft_quotas.has(kind));
-    limits.soft_quotas = SoftQuotas::of(own.chain(soft));
+    limits.soft_quotas = SoftQuotas::from_kinds(own.chain(soft));
     limits
 }
 
-pub(super) async fn find(change: &mut Change, name: &str) -> Result<Option<Limits>, StoreError> {
+pub(super) async fn find(change: &mut DbTransaction, name: &str) -> Result<Option<Limits>, StoreError> {
     let query = sql("SELECT name, version, limits FROM limit_profiles WHERE name = $1").bind(name);
-    change.first(query).await?.map(|row| read(&row).map(|(_, limits, _)| limits)).transpose()
+    change.fetch_optional(query).await?.map(|row| read(&row).map(|(_, limits, _)| limits)).transpose()
 }
 
 fn read(row: &Row) -> Result<(String, Limits, u64), StoreError> {
     let name = row.text("name")?;
     let text = row.text("limits")?;
-    let limits = limits_of(&text).ok_or_else(|| StoreError::Corrupt(format!("profile {name}")))?;
-    Ok((name, limits, row.whole("version")?))
+    let limits = parse_limits(&text).ok_or_else(|| StoreError::Corrupt(format!("profile {name}")))?;
+    Ok((name, limits, row.unsigned("version")?))
 }
 
 /// Returns an error for `field` if the named profile does not exist. An empty name means no profile.
-pub(super) async fn exists(change: &mut Change, field: &'static str, name: &str) -> Result<(), StoreError> {
+pub(super) async fn exists(change: &mut DbTransaction, field: &'static str, name: &str) -> Result<(), StoreError> {
     if name.is_empty() || find(change, name).await?.is_some() {
         return Ok(());
     }
@@ -228,7 +231,7 @@ pub(super) async fn exists(change: &mut Change, field: &'static str, name: &str)
 }
 
 /// Parses a profile's limits from its JSON column.
-pub(super) fn limits_of(text: &str) -> Option<Limits> {
+pub(super) fn parse_limits(text: &str) -> Option<Limits> {
     let named: Map<String, serde_json::Value> = serde_json::from_str(text).ok()?;
     let mut limits = Limits::default();
     for row in &LIMITS {
@@ -240,20 +243,31 @@ pub(super) fn limits_of(text: &str) -> Option<Limits> {
 }
 
 /// Copies the limits that a profile sets now, or set before, to all keys, users and teams that use the profile.
-async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
+async fn propagate_limits(
+    change: &mut DbTransaction,
+    name: &str,
+    old: &Limits,
+    new: &Limits,
+) -> Result<(), StoreError> {
     let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| sets(old, row) || sets(new, row)).collect();
     let kinds: Vec<_> = rows.iter().filter_map(|row| row.quota()).collect();
-    let others = i64::MAX as u64 & !SoftQuotas::of(kinds.iter().copied()).bits();
-    let soft = SoftQuotas::of(kinds.into_iter().filter(|&kind| new.soft_quotas.has(kind))).bits();
+    let others = i64::MAX as u64 & !SoftQuotas::from_kinds(kinds.iter().copied()).bits();
+    let soft = SoftQuotas::from_kinds(kinds.into_iter().filter(|&kind| new.soft_quotas.has(kind))).bits();
     // $1 is the profile, $2 is the time, $3 to $6 are the soft quota masks, and the limit values follow.
     let columns: Vec<String> =
         rows.iter().zip(7..).map(|(row, place)| format!(", {} = ${place}", row.column)).collect();
-    let columns =
-        format!("soft_quotas = (soft_quotas & $3) | $4, {MORE_SOFT} = ({MORE_SOFT} & $5) | $6{}", columns.concat());
-    let first = (1 << FIRST_SOFT) - 1;
+    let columns = format!(
+        "soft_quotas = (soft_quotas & $3) | $4, {EXTRA_SOFT_COLUMN} = ({EXTRA_SOFT_COLUMN} & $5) | $6{}",
+        columns.concat()
+    );
+    let first = (1 << BASE_SOFT_BITS) - 1;
     let bound = |query: Query| {
-        let values = [others, soft & first, others >> FIRST_SOFT, soft >> FIRST_SOFT].map(Value::from).into_iter();
-        query.bind(name).bind(agreed_us()).bind_all(values.chain(rows.iter().map(|row| Value::from(row.of(new)))))
+        let values =
+            [others, soft & first, others >> BASE_SOFT_BITS, soft >> BASE_SOFT_BITS].map(Value::from).into_iter();
+        query
+            .bind(name)
+            .bind(cluster_wall_us())
+            .bind_all(values.chain(rows.iter().map(|row| Value::from(row.get(new)))))
     };
     // Only keys store a timestamp with their limits. Every statement still binds the time, so that all use the same
     // parameter positions.
@@ -271,7 +285,7 @@ async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) 
              AND scope_id IN (SELECT id FROM teams WHERE profile = $1 AND disabled_at IS NULL)"
         ),
     ] {
-        change.run(bound(sql_of(text))).await?;
+        change.run(bound(dynamic_sql(text))).await?;
     }
     // A key can have 100,000 end users, so they get no outbox entries. Nodes reload each end user within
     // `identity.cache_ttl_ms` and pass the new limits to the ledger.
@@ -285,17 +299,17 @@ async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) 
         "INSERT INTO outbox (kind, scope_kind, scope_id, version, created_at) SELECT 'limits', 'team', id, version, $2 \
          FROM teams WHERE profile = $1 AND disabled_at IS NULL",
     ] {
-        change.run(sql(text).bind(name).bind(agreed_us())).await?;
+        change.run(sql(text).bind(name).bind(cluster_wall_us())).await?;
     }
     Ok(())
 }
 
-async fn note(
-    change: &mut Change,
+async fn record_audit(
+    change: &mut DbTransaction,
     actor: &Actor,
     action: &str,
     name: &str,
     detail: &serde_json::Value,
 ) -> Result<(), StoreError> {
-    audit::note(change, actor, action, Target { kind: "profile", id: name, name }, detail).await
+    audit::record_event(change, actor, action, Target { kind: "profile", id: name, name }, detail).await
 }

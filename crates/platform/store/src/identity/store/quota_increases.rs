@@ -5,7 +5,7 @@ use super::audit::{self, Actor, Target};
 use super::keys::update_key;
 use super::owners::update;
 use super::{Store, StoreError, commit};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::{Row, sql};
 use crate::format;
 use crate::identity::key::{KeyChange, KeyRef};
@@ -17,7 +17,7 @@ use serde_json::json;
 
 /// A temporary increase of a quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Extra {
+pub struct QuotaIncrease {
     /// The key, user or team whose quota is increased.
     pub scope: Scope,
     /// The quota that is increased.
@@ -34,21 +34,21 @@ pub struct Extra {
 
 impl Store {
     /// Returns the temporary quota increases of a key, user or team.
-    pub(in crate::identity) async fn extras(&self, of: Scope) -> Result<Vec<Extra>, StoreError> {
+    pub(in crate::identity) async fn quota_increases(&self, of: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
         let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                          WHERE scope_kind = $1 AND scope_id = $2 ORDER BY quota");
-        self.all(query.bind(format::kind(of.kind)).bind(of.id)).await?.iter().map(read).collect()
+        self.fetch_all(query.bind(format::kind(of.kind)).bind(of.id)).await?.iter().map(read).collect()
     }
 
     /// Returns the temporary quota increases of all keys, users and teams.
-    pub(in crate::identity) async fn all_extras(&self) -> Result<Vec<Extra>, StoreError> {
+    pub(in crate::identity) async fn all_quota_increases(&self) -> Result<Vec<QuotaIncrease>, StoreError> {
         let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                          ORDER BY scope_kind, scope_id, quota LIMIT 10000");
-        self.all(query).await?.iter().map(read).collect()
+        self.fetch_all(query).await?.iter().map(read).collect()
     }
 
     /// Raises a quota until `ends_at`, replacing any existing increase.
-    pub(in crate::identity) async fn give_extra(
+    pub(in crate::identity) async fn grant_increase(
         &self,
         of: Scope,
         quota: QuotaKind,
@@ -58,10 +58,10 @@ impl Store {
     ) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
         if let Some(before) = find(&mut change, of, quota).await? {
-            take_back(&mut change, &before, actor).await?;
+            revert_increase(&mut change, &before, actor).await?;
         }
         if amount > 0 {
-            let now = limits_of(&mut change, of).await?.quota(quota);
+            let now = load_limits(&mut change, of).await?.quota(quota);
             if now == 0 {
                 let problem = format!(
                     "The quota `{}` is not set, so it cannot be temporarily increased. Set the quota first.",
@@ -81,22 +81,24 @@ impl Store {
             .bind(raised_to);
             change.run(insert).await?;
         }
-        note(&mut change, "extra.give", of, &json!({ quota_name(quota): amount, "until": ends_at }), actor).await?;
+        record_audit(&mut change, "extra.give", of, &json!({ quota_name(quota): amount, "until": ends_at }), actor)
+            .await?;
         commit(change).await
     }
 
     /// Reverts the expired increases and returns their number.
-    pub(in crate::identity) async fn end_extras(&self, now: u64, actor: &Actor) -> Result<usize, StoreError> {
+    pub(in crate::identity) async fn expire_increases(&self, now: u64, actor: &Actor) -> Result<usize, StoreError> {
         let due =
             sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits WHERE ends_at <= $1");
-        let due: Vec<Extra> = self.all(due.bind(now)).await?.iter().map(read).collect::<Result<_, _>>()?;
+        let due: Vec<QuotaIncrease> =
+            self.fetch_all(due.bind(now)).await?.iter().map(read).collect::<Result<_, _>>()?;
         for extra in &due {
             let mut change = self.begin().await?;
             // Another node may already have reverted the increase.
             if find(&mut change, extra.scope, extra.quota).await?.as_ref() == Some(extra) {
-                take_back(&mut change, extra, actor).await?;
+                revert_increase(&mut change, extra, actor).await?;
                 let detail = json!({ quota_name(extra.quota): extra.amount });
-                note(&mut change, "extra.end", extra.scope, &detail, actor).await?;
+                record_audit(&mut change, "extra.end", extra.scope, &detail, actor).await?;
                 commit(change).await?;
             }
         }
@@ -105,20 +107,26 @@ impl Store {
 }
 
 /// Deletes an increase and restores the quota's previous value, unless the quota has been changed since.
-async fn take_back(change: &mut Change, extra: &Extra, actor: &Actor) -> Result<(), StoreError> {
+async fn revert_increase(change: &mut DbTransaction, extra: &QuotaIncrease, actor: &Actor) -> Result<(), StoreError> {
     let delete = sql("DELETE FROM extra_limits WHERE scope_kind = $1 AND scope_id = $2 AND quota = $3")
         .bind(format::kind(extra.scope.kind))
         .bind(extra.scope.id)
         .bind(quota_name(extra.quota));
     change.run(delete).await?;
-    let Ok(limits) = limits_of(change, extra.scope).await else { return Ok(()) };
+    let Ok(limits) = load_limits(change, extra.scope).await else { return Ok(()) };
     if limits.quota(extra.quota) == extra.raised_to {
         set(change, extra.scope, extra.quota, extra.raised_to.saturating_sub(extra.amount), actor).await?;
     }
     Ok(())
 }
 
-async fn set(change: &mut Change, of: Scope, quota: QuotaKind, most: u64, actor: &Actor) -> Result<(), StoreError> {
+async fn set(
+    change: &mut DbTransaction,
+    of: Scope,
+    quota: QuotaKind,
+    most: u64,
+    actor: &Actor,
+) -> Result<(), StoreError> {
     let mut limits = LimitsChange::default();
     limits.set(quota_name(quota), Some(most));
     limits.beyond_profile = true;
@@ -135,43 +143,43 @@ async fn set(change: &mut Change, of: Scope, quota: QuotaKind, most: u64, actor:
     Ok(())
 }
 
-async fn limits_of(change: &mut Change, of: Scope) -> Result<Limits, StoreError> {
+async fn load_limits(change: &mut DbTransaction, of: Scope) -> Result<Limits, StoreError> {
     match of.kind {
-        ScopeKind::Key => super::keys::limits_of(change, of.id).await,
-        kind => super::owners::limits_of(change, kind, of.id).await,
+        ScopeKind::Key => super::keys::load_limits(change, of.id).await,
+        kind => super::owners::load_limits(change, kind, of.id).await,
     }
 }
 
-async fn find(change: &mut Change, of: Scope, quota: QuotaKind) -> Result<Option<Extra>, StoreError> {
+async fn find(change: &mut DbTransaction, of: Scope, quota: QuotaKind) -> Result<Option<QuotaIncrease>, StoreError> {
     let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                      WHERE scope_kind = $1 AND scope_id = $2 AND quota = $3")
     .bind(format::kind(of.kind))
     .bind(of.id)
     .bind(quota_name(quota));
-    change.first(query).await?.as_ref().map(read).transpose()
+    change.fetch_optional(query).await?.as_ref().map(read).transpose()
 }
 
-fn read(row: &Row) -> Result<Extra, StoreError> {
+fn read(row: &Row) -> Result<QuotaIncrease, StoreError> {
     let kind = row.text("scope_kind")?;
     let kind =
         [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].into_iter().find(|known| format::kind(*known) == kind);
     let kind = kind.ok_or_else(|| StoreError::Corrupt("a temporary quota increase has no owner".to_owned()))?;
-    Ok(Extra {
+    Ok(QuotaIncrease {
         scope: Scope { kind, id: row.bytes("scope_id")? },
         quota: parse_quota("quota", &row.text("quota")?)?,
-        amount: row.whole("amount")?,
-        ends_at: row.whole("ends_at")?,
-        raised_to: row.whole("raised_to")?,
+        amount: row.unsigned("amount")?,
+        ends_at: row.unsigned("ends_at")?,
+        raised_to: row.unsigned("raised_to")?,
     })
 }
 
-async fn note(
-    change: &mut Change,
+async fn record_audit(
+    change: &mut DbTransaction,
     action: &str,
     of: Scope,
     detail: &serde_json::Value,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let scope = format::scope(of);
-    audit::note(change, actor, action, Target { kind: "quota", id: &scope, name: &scope }, detail).await
+    audit::record_event(change, actor, action, Target { kind: "quota", id: &scope, name: &scope }, detail).await
 }

@@ -6,11 +6,11 @@ use crate::identity::admin_settings::AdminSettings;
 use crate::identity::caller::Tier;
 use crate::identity::delegation::{Delegation, OwnerState};
 use crate::identity::key::{Key, Source};
-use crate::identity::limit_table::{SOFT_AT, VALUES, columns};
+use crate::identity::limit_table::{SOFT_INDEX, VALUE_COUNT, columns};
 use crate::identity::limits::Limits;
 use crate::identity::model_quotas::{self, ModelQuotas};
 use crate::identity::owners::{MemberKeys, Owner};
-use crate::identity::record::{NamedPeople, OwnerLimits, Record};
+use crate::identity::record::{EndUserSettings, OwnerLimits, Record};
 use crate::identity::scopes::{Role, Scopes};
 use crate::identity::secret::KeyHash;
 use crate::identity::time_zone::ZoneName;
@@ -21,39 +21,39 @@ use subtle::ConstantTimeEq;
 
 /// The number of soft quotas whose bits are in the original soft quota column. The remaining bits are in a separate
 /// column.
-pub(super) const FIRST_SOFT: u64 = 4;
-pub(super) const MORE_SOFT: &str = "more_soft_quotas";
+pub(super) const BASE_SOFT_BITS: u64 = 4;
+pub(super) const EXTRA_SOFT_COLUMN: &str = "more_soft_quotas";
 
 /// The comma-separated list of limit columns for SQL statements.
 pub(super) static LIMIT_COLUMNS: LazyLock<String> =
-    LazyLock::new(|| format!("{}, time_zone, {MORE_SOFT}", columns().join(", ")));
+    LazyLock::new(|| format!("{}, time_zone, {EXTRA_SOFT_COLUMN}", columns().join(", ")));
 
 /// A key that was found by one of its secrets.
 #[derive(Clone, Debug)]
-pub(in crate::identity) struct Found {
+pub(in crate::identity) struct KeyMatch {
     pub(in crate::identity) record: Record,
     /// Whether the key was revoked, or its user or team was removed.
     pub(in crate::identity) revoked: bool,
 }
 
 /// Decodes a key's row for its current or previous secret. Returns `None` if the hash matches neither secret.
-pub(super) fn found(row: &Row, hash: &KeyHash) -> Result<Option<Found>, StoreError> {
+pub(super) fn match_secret(row: &Row, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreError> {
     let is = |other: [u8; 32]| bool::from(other.ct_eq(&hash.0));
     if is(row.bytes("key_hash")?) {
-        return until(row, None).map(Some);
+        return match_with_expiry(row, None).map(Some);
     }
     if !row.optional_bytes("previous_hash")?.is_some_and(is) {
         return Ok(None);
     }
-    until(row, Some(row.optional_whole("previous_until")?.unwrap_or(1).max(1))).map(Some)
+    match_with_expiry(row, Some(row.optional_unsigned("previous_until")?.unwrap_or(1).max(1))).map(Some)
 }
 
 /// Decodes a key's row for a secret that expires at `ends_at` or with the key, whichever is earlier.
-pub(super) fn until(row: &Row, ends_at: Option<u64>) -> Result<Found, StoreError> {
-    let mut record = usable(row)?;
+pub(super) fn match_with_expiry(row: &Row, ends_at: Option<u64>) -> Result<KeyMatch, StoreError> {
+    let mut record = effective_record(row)?;
     record.expires_at = record.expires_at.into_iter().chain(ends_at).min();
-    let gone = |column| row.optional_whole(column).map(|at| at.is_some());
-    Ok(Found { record, revoked: gone("revoked_at")? || gone("disabled_at")? })
+    let gone = |column| row.optional_unsigned(column).map(|at| at.is_some());
+    Ok(KeyMatch { record, revoked: gone("revoked_at")? || gone("disabled_at")? })
 }
 
 /// Returns the hashes of a key's current and previous secrets.
@@ -76,14 +76,14 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
         team_name: row.optional_text("team_name")?,
         tag: row.optional_text("tag")?,
         version: record.version,
-        created_at: row.whole("created_at")?,
-        updated_at: row.whole("updated_at")?,
-        previous_until: row.optional_whole("previous_until")?,
-        disabled: row.optional_whole("disabled_at")?.is_some(),
-        revoked_at: row.optional_whole("revoked_at")?,
+        created_at: row.unsigned("created_at")?,
+        updated_at: row.unsigned("updated_at")?,
+        previous_until: row.optional_unsigned("previous_until")?,
+        disabled: row.optional_unsigned("disabled_at")?.is_some(),
+        revoked_at: row.optional_unsigned("revoked_at")?,
         profile: row.optional_text("profile")?,
-        suspended_at: row.optional_whole("own_suspended_at")?,
-        refused_since: row.optional_whole("suspended_at")?,
+        suspended_at: row.optional_unsigned("own_suspended_at")?,
+        refused_since: row.optional_unsigned("suspended_at")?,
         source: source(row)?,
         people_profile: row.optional_text("people_profile")?,
         model_quotas: record.model_quotas.clone(),
@@ -93,13 +93,13 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
 
 /// Decodes the record that lookups use. The key counts as expired while it is suspended or its user has not signed in
 /// for too long.
-pub(super) fn usable(row: &Row) -> Result<Record, StoreError> {
+pub(super) fn effective_record(row: &Row) -> Result<Record, StoreError> {
     let mut record = record(row)?;
-    let suspended_at = row.optional_whole("suspended_at")?;
+    let suspended_at = row.optional_unsigned("suspended_at")?;
     // If sign-ins must be renewed, a user's keys stop working when the sign-in lapses. A token counts as a sign-in.
     let origin = row.optional_text("origin")?.unwrap_or_default();
     let has_token = origin.starts_with("issuer:");
-    let signed_in_until = row.optional_whole("user_signed_in_until")?.filter(|_| !has_token);
+    let signed_in_until = row.optional_unsigned("user_signed_in_until")?.filter(|_| !has_token);
     if let Some(team) = &mut record.team {
         team.member_models = member_models(row)?;
         team.regions = optional_strings(row, "team_regions")?;
@@ -117,8 +117,8 @@ fn delegation(row: &Row) -> Result<Delegation, StoreError> {
     Ok(Delegation {
         creator: optional_role(row, "creator_role")?,
         role_limit: optional_role(row, "role_limit")?,
-        team_fixed: row.optional_whole("team_fixed")?.is_some(),
-        models_bounded: row.optional_whole("models_bounded")?.is_some(),
+        team_fixed: row.optional_unsigned("team_fixed")?.is_some(),
+        models_bounded: row.optional_unsigned("models_bounded")?.is_some(),
         fallback_priority: optional_priority(row, "fallback_priority")?,
     })
 }
@@ -130,7 +130,7 @@ fn owner_state(row: &Row) -> Result<OwnerState, StoreError> {
     Ok(OwnerState {
         members: MemberKeys { models: member_models(row)?, priority, ..MemberKeys::default() },
         is_primary_team,
-        is_member: !has_user || is_primary_team || row.whole("memberships")? > 0,
+        is_member: !has_user || is_primary_team || row.unsigned("memberships")? > 0,
     })
 }
 
@@ -150,7 +150,7 @@ pub(super) fn optional_role(row: &Row, column: &str) -> Result<Option<Role>, Sto
 }
 
 pub(super) fn optional_priority(row: &Row, column: &str) -> Result<Option<Priority>, StoreError> {
-    Ok(row.optional_whole(column)?.map(level).transpose()?.map(Priority))
+    Ok(row.optional_unsigned(column)?.map(level).transpose()?.map(Priority))
 }
 
 fn source(row: &Row) -> Result<Option<Source>, StoreError> {
@@ -165,31 +165,32 @@ fn record(row: &Row) -> Result<Record, StoreError> {
         name: row.text("name")?,
         prefix: row.text("key_prefix")?,
         tier: tier(&row.text("tier")?)?,
-        priority: level(row.whole("priority")?)?,
-        ceiling: level(row.whole("priority_ceiling")?)?,
-        version: row.whole("version")?,
+        priority: level(row.unsigned("priority")?)?,
+        ceiling: level(row.unsigned("priority_ceiling")?)?,
+        version: row.unsigned("version")?,
         limits: limits(row, "")?,
         user: owner(row, "user_id", "user_")?,
         team: owner(row, "team_id", "team_")?,
         role,
         scopes: Scopes::parse(strings(row, "scopes")?).map_err(|_| StoreError::Corrupt("scopes".to_owned()))?,
         models: strings(row, "models")?,
-        expires_at: row.optional_whole("expires_at")?,
+        expires_at: row.optional_unsigned("expires_at")?,
         model_quotas: model_quotas(row, "")?,
-        people: people(row)?,
+        people: end_user_settings(row)?,
         allowed_ips: Vec::new(),
     })
 }
 
-fn people(row: &Row) -> Result<Option<NamedPeople>, StoreError> {
+fn end_user_settings(row: &Row) -> Result<Option<EndUserSettings>, StoreError> {
     let Some(by) = row.optional_text("people_by")? else { return Ok(None) };
-    let limits = row.optional_text("people_limits")?.map_or(Some(Limits::default()), |text| profiles::limits_of(&text));
-    Ok(Some(NamedPeople { by, limits: limits.ok_or_else(|| StoreError::Corrupt("people_profile".to_owned()))? }))
+    let limits =
+        row.optional_text("people_limits")?.map_or(Some(Limits::default()), |text| profiles::parse_limits(&text));
+    Ok(Some(EndUserSettings { by, limits: limits.ok_or_else(|| StoreError::Corrupt("people_profile".to_owned()))? }))
 }
 
 pub(super) fn model_quotas(row: &Row, prefix: &str) -> Result<Vec<ModelQuotas>, StoreError> {
     let text = row.optional_text(&format!("{prefix}model_quotas"))?.unwrap_or_default();
-    model_quotas::read(&text).ok_or_else(|| StoreError::Corrupt("model_quotas".to_owned()))
+    model_quotas::decode(&text).ok_or_else(|| StoreError::Corrupt("model_quotas".to_owned()))
 }
 
 fn member_models(row: &Row) -> Result<Vec<String>, StoreError> {
@@ -200,7 +201,7 @@ fn optional_strings(row: &Row, column: &str) -> Result<Vec<String>, StoreError> 
     if row.optional_text(column)?.is_some() { strings(row, column) } else { Ok(Vec::new()) }
 }
 
-pub(super) fn person(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError> {
+pub(super) fn read_owner(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError> {
     let is_user = kind == ScopeKind::User;
     let of_user = |column| if is_user { row.optional_text(column) } else { Ok(None) };
     Ok(Owner {
@@ -211,18 +212,18 @@ pub(super) fn person(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError> {
         team: if is_user { row.optional_bytes("team_id")? } else { None },
         team_name: of_user("team_name")?,
         limits: limits(row, "")?,
-        version: row.whole("version")?,
-        created_at: row.whole("created_at")?,
-        updated_at: row.whole("updated_at")?,
-        removed_at: row.optional_whole("disabled_at")?,
+        version: row.unsigned("version")?,
+        created_at: row.unsigned("created_at")?,
+        updated_at: row.unsigned("updated_at")?,
+        removed_at: row.optional_unsigned("disabled_at")?,
         tag: row.optional_text("tag")?,
         profile: row.optional_text("profile")?,
-        suspended_at: row.optional_whole("suspended_at")?,
+        suspended_at: row.optional_unsigned("suspended_at")?,
         source: source(row)?,
         model_quotas: model_quotas(row, "")?,
         members: if is_user { MemberKeys::default() } else { members(row)? },
         regions: if is_user { Vec::new() } else { optional_strings(row, "regions")? },
-        signed_in_until: if is_user { row.optional_whole("signed_in_until")? } else { None },
+        signed_in_until: if is_user { row.optional_unsigned("signed_in_until")? } else { None },
         allowed_ips: if is_user { AllowedIps::default() } else { allowed_ips(row, "allowed_ips")? },
         profile_allowed_ips: if is_user { AllowedIps::default() } else { allowed_ips(row, "profile_allowed_ips")? },
         is_linked: of_user("sign_in")?.is_some(),
@@ -236,23 +237,23 @@ pub(super) fn members(row: &Row) -> Result<MemberKeys, StoreError> {
         profile: row.optional_text("member_profile")?.unwrap_or_default(),
         models: member_models(row)?,
         priority: optional_priority(row, "member_priority")?,
-        most: row.optional_whole("member_keys")?.unwrap_or(0),
+        most: row.optional_unsigned("member_keys")?.unwrap_or(0),
     })
 }
 
 /// Returns the limits as bind values, in the order of [`LIMIT_COLUMNS`].
 pub(super) fn limit_values(limits: &Limits) -> impl Iterator<Item = Value> {
     let mut values = limits.values();
-    let soft = values[SOFT_AT];
-    values[SOFT_AT] = soft & ((1 << FIRST_SOFT) - 1);
-    let others = [Value::from(limits.time_zone.name()), Value::from(soft >> FIRST_SOFT)];
+    let soft = values[SOFT_INDEX];
+    values[SOFT_INDEX] = soft & ((1 << BASE_SOFT_BITS) - 1);
+    let others = [Value::from(limits.time_zone.name()), Value::from(soft >> BASE_SOFT_BITS)];
     values.into_iter().map(Value::from).chain(others)
 }
 
 fn owner(row: &Row, id: &str, prefix: &str) -> Result<Option<OwnerLimits>, StoreError> {
     let Some(id) = row.optional_bytes(id)? else { return Ok(None) };
     // If the ID has no matching row, the owner has version 0 and no limits.
-    let version = row.optional_whole(&format!("{prefix}version"))?.unwrap_or(0);
+    let version = row.optional_unsigned(&format!("{prefix}version"))?.unwrap_or(0);
     Ok(Some(OwnerLimits {
         id,
         version,
@@ -265,14 +266,15 @@ fn owner(row: &Row, id: &str, prefix: &str) -> Result<Option<OwnerLimits>, Store
 }
 
 fn limits(row: &Row, prefix: &str) -> Result<Limits, StoreError> {
-    let mut values = [0; VALUES];
+    let mut values = [0; VALUE_COUNT];
     for (value, column) in values.iter_mut().zip(columns()) {
-        *value = row.optional_whole(&format!("{prefix}{column}"))?.unwrap_or(0);
+        *value = row.optional_unsigned(&format!("{prefix}{column}"))?.unwrap_or(0);
     }
-    values[SOFT_AT] |= row.optional_whole(&format!("{prefix}{MORE_SOFT}"))?.unwrap_or(0) << FIRST_SOFT;
+    values[SOFT_INDEX] |=
+        row.optional_unsigned(&format!("{prefix}{EXTRA_SOFT_COLUMN}"))?.unwrap_or(0) << BASE_SOFT_BITS;
     let zone = row.optional_text(&format!("{prefix}time_zone"))?.unwrap_or_default();
     let time_zone = ZoneName::parse(&zone).map_err(|_| StoreError::Corrupt(format!("time zone {zone}")))?;
-    Ok(Limits { time_zone, ..Limits::of_values(values) })
+    Ok(Limits { time_zone, ..Limits::from_values(values) })
 }
 
 fn tier(name: &str) -> Result<Tier, StoreError> {

@@ -4,19 +4,19 @@
 //! sign-in.
 
 use super::audit::{self, Actor, Target};
-use super::federated::{Applied, free_name, members_of, person, scopes, sign_in_delegation, teams};
-use super::keys::{insert_key, keys_where, locked, metadata, update_key};
+use super::federated::{ClaimsOutcome, member_settings, resolve_user, scopes, sign_in_delegation, teams, unused_name};
+use super::keys::{insert_key, keys_where, lock_row, metadata, update_key};
 use super::{Store, StoreError, commit, new_id, outbox, rows};
-use crate::db::Change;
+use crate::db::DbTransaction;
 use crate::db::sql::sql;
 use crate::identity::access::SignInSecret;
 use crate::identity::delegation::Delegation;
-use crate::identity::federated::{SignInRejection, Vouched};
+use crate::identity::federated::{FederatedIdentity, SignInRejection};
 use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::owners::{Owner, OwnerRef};
 use crate::identity::scopes::{Role, RouteGroup};
 use crate::identity::secret::{KeyHash, Secret};
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;
 
@@ -37,19 +37,22 @@ impl Store {
     /// Creates or updates the user who signed in. Returns the user and a secret that expires at `ends_at`.
     pub(in crate::identity) async fn sign_in(
         &self,
-        of: &Vouched,
+        of: &FederatedIdentity,
         ends_at: u64,
         counts_until: Option<u64>,
     ) -> Result<(Owner, Secret), StoreError> {
         let actor = of.actor();
         let mut change = self.begin().await?;
         let teams = teams(&mut change, of, &actor).await?;
-        let (Applied::Current(user) | Applied::Outdated(user)) = person(&mut change, of, &teams, &actor).await? else {
+        let (ClaimsOutcome::Current(user) | ClaimsOutcome::Outdated(user)) =
+            resolve_user(&mut change, of, &teams, &actor).await?
+        else {
             commit(change).await?;
             return Err(SignInRejection::NoTeam.into());
         };
-        let stopped = sql("SELECT id FROM users WHERE id = $1 AND signed_in_until <= $2").bind(user).bind(agreed_us());
-        if change.first(stopped).await?.is_some() {
+        let stopped =
+            sql("SELECT id FROM users WHERE id = $1 AND signed_in_until <= $2").bind(user).bind(cluster_wall_us());
+        if change.fetch_optional(stopped).await?.is_some() {
             outbox::raise_version(&mut change, Scope { kind: ScopeKind::User, id: user }).await?;
         }
         change.run(sql("UPDATE users SET signed_in_until = $2 WHERE id = $1").bind(user).bind(counts_until)).await?;
@@ -65,7 +68,7 @@ impl Store {
         user: [u8; 16],
         ends_at: u64,
     ) -> Result<(), StoreError> {
-        self.database.run(sql("DELETE FROM device_sign_ins WHERE ends_at <= $1").bind(agreed_us())).await?;
+        self.database.run(sql("DELETE FROM device_sign_ins WHERE ends_at <= $1").bind(cluster_wall_us())).await?;
         let insert = sql(
             "INSERT INTO device_sign_ins (code, user_id, ends_at) VALUES ($1, $2, $3) ON CONFLICT (code) DO NOTHING",
         );
@@ -77,14 +80,19 @@ impl Store {
     /// authorized the device.
     pub(in crate::identity) async fn device_secret(&self, code: &str) -> Result<Option<(Secret, u64)>, StoreError> {
         // Any client can poll, so take no lock until there is a secret to return.
-        if self.database.first(sql("SELECT code FROM device_sign_ins WHERE code = $1").bind(code)).await?.is_none() {
+        if self
+            .database
+            .fetch_optional(sql("SELECT code FROM device_sign_ins WHERE code = $1").bind(code))
+            .await?
+            .is_none()
+        {
             return Ok(None);
         }
         let mut change = self.begin().await?;
         let take = sql("DELETE FROM device_sign_ins WHERE code = $1 RETURNING user_id, ends_at").bind(code);
-        let Some(row) = change.first(take).await? else { return Ok(None) };
+        let Some(row) = change.fetch_optional(take).await? else { return Ok(None) };
         let user = row.bytes("user_id")?;
-        let ends_at = row.whole("ends_at")?;
+        let ends_at = row.unsigned("ends_at")?;
         let secret = new_secret(&mut change, user, Holder::Program, None, ends_at, &Actor::node()).await?;
         inherit_restrictions(&mut change, user).await?;
         commit(change).await?;
@@ -97,9 +105,9 @@ impl Store {
                          UNION ALL SELECT id, previous_until FROM api_keys WHERE previous_hash = $1 \
                          UNION ALL SELECT key_id, ends_at FROM earlier_secrets WHERE key_hash = $1 \
                          ) AS s ON s.id = k.id WHERE k.origin = 'sign-in'");
-        let Some(row) = self.database.first(query.bind(hash.0)).await? else { return Ok(None) };
+        let Some(row) = self.database.fetch_optional(query.bind(hash.0)).await? else { return Ok(None) };
         let actor = Actor::user(&row.text("name")?, &row.text("key_prefix")?);
-        Ok(Some(SignInSecret { user: row.bytes("user_id")?, actor, expires_at: row.whole("ends_at")? }))
+        Ok(Some(SignInSecret { user: row.bytes("user_id")?, actor, expires_at: row.unsigned("ends_at")? }))
     }
 
     /// Cancels the device logins that a sign-in approved, and returns the hashes of their secrets. A program's secret expires at the same
@@ -115,20 +123,20 @@ impl Store {
                            SELECT key_hash FROM k WHERE expires_at = $2 \
                            UNION SELECT previous_hash FROM k WHERE previous_until = $2 \
                            UNION SELECT key_hash FROM earlier_secrets WHERE key_id IN (SELECT id FROM k) AND ends_at = $2");
-        let rows = self.all(secrets.bind(user).bind(ends_at)).await?;
+        let rows = self.fetch_all(secrets.bind(user).bind(ends_at)).await?;
         rows.iter().map(|row| Ok(KeyHash(row.bytes("key_hash")?))).collect()
     }
 }
 
 /// Copies the models and the allow-list of a user's sign-in key, if it has any, to the key of the user's programs.
-async fn inherit_restrictions(change: &mut Change, user: [u8; 16]) -> Result<(), StoreError> {
+async fn inherit_restrictions(change: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
     let key = |origin: &str| keys_where("user_id = $1 AND origin = $2 AND revoked_at IS NULL").bind(user).bind(origin);
-    let Some(sign_in) = change.first(key("sign-in")).await? else { return Ok(()) };
+    let Some(sign_in) = change.fetch_optional(key("sign-in")).await? else { return Ok(()) };
     let sign_in = rows::key(&sign_in)?;
     if sign_in.caller.models.is_empty() && sign_in.allowed_ips.is_empty() {
         return Ok(());
     }
-    let Some(program) = change.first(key("sign-in:program")).await? else { return Ok(()) };
+    let Some(program) = change.fetch_optional(key("sign-in:program")).await? else { return Ok(()) };
     let program = rows::key(&program)?;
     let models: Vec<String> = sign_in.caller.models.iter().map(str::to_owned).collect();
     let asked = KeyChange {
@@ -141,7 +149,7 @@ async fn inherit_restrictions(change: &mut Change, user: [u8; 16]) -> Result<(),
 }
 
 async fn new_secret(
-    change: &mut Change,
+    change: &mut DbTransaction,
     user: [u8; 16],
     holder: Holder,
     priority: Option<Priority>,
@@ -149,7 +157,7 @@ async fn new_secret(
     actor: &Actor,
 ) -> Result<Secret, StoreError> {
     let row = sql("SELECT role, name FROM users WHERE id = $1 AND suspended_at IS NULL AND disabled_at IS NULL");
-    let row = change.first(row.bind(user)).await?;
+    let row = change.fetch_optional(row.bind(user)).await?;
     let row = row.ok_or(SignInRejection::Suspended)?;
     let has_role = rows::optional_role(&row, "role")?.is_some_and(|role| role != Role::GatewayUser);
     let scopes = scopes(|group| match group {
@@ -160,12 +168,12 @@ async fn new_secret(
     let (origin, called) =
         if holder == Holder::Person { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
     let secret = Secret::generate().map_err(StoreError::Random)?;
-    let members = members_of(change, Some(user), None).await?;
+    let members = member_settings(change, Some(user), None).await?;
     let delegation = sign_in_delegation(Delegation::default(), priority);
     let priority = priority.or(members.priority);
     let expires_at = Some(ends_at);
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
-    if let Some(known) = change.first(known.bind(user).bind(origin)).await? {
+    if let Some(known) = change.fetch_optional(known.bind(user).bind(origin)).await? {
         let asked = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
         add_secret(change, known.bytes("id")?, &secret, ends_at, &asked, actor).await?;
         if priority.is_some() {
@@ -175,7 +183,7 @@ async fn new_secret(
         return Ok(secret);
     }
     let id = new_id()?;
-    let name = free_name(change, &format!("{} ({called})", row.text("name")?), id).await?;
+    let name = unused_name(change, &format!("{} ({called})", row.text("name")?), id).await?;
     let new = NewKey {
         user: Some(user),
         scopes,
@@ -193,18 +201,18 @@ async fn new_secret(
 /// Adds a secret to a sign-in key. Unlike a rotation, this sends nothing to the ledger, because each earlier secret
 /// keeps the expiration time that all cached copies already have.
 async fn add_secret(
-    change: &mut Change,
+    change: &mut DbTransaction,
     id: [u8; 16],
     secret: &Secret,
     ends_at: u64,
     asked: &KeyChange,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    let now = agreed_us();
-    let row = locked(change, &KeyRef::Id(id)).await?;
+    let now = cluster_wall_us();
+    let row = lock_row(change, &KeyRef::Id(id)).await?;
     let unexpired = sql("SELECT COUNT(*) AS secrets FROM earlier_secrets WHERE key_id = $1 AND ends_at > $2");
-    if let Some(count) = change.first(unexpired.bind(id).bind(now)).await?
-        && count.whole("secrets")? >= EARLIER_SECRETS_MAX
+    if let Some(count) = change.fetch_optional(unexpired.bind(id).bind(now)).await?
+        && count.unsigned("secrets")? >= EARLIER_SECRETS_MAX
     {
         return Err(SignInRejection::TooMany.into());
     }
@@ -219,7 +227,7 @@ async fn add_secret(
         if let Some(before) = before {
             change.run(keep.bind(before.0).bind(id).bind(old.previous_until.unwrap_or(0))).await?;
         }
-        let new = asked.over(&old, now);
+        let new = asked.apply_to(&old, now);
         change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
         let update = sql(
             "UPDATE api_keys SET key_hash = $2, key_prefix = $3, previous_hash = $4, previous_until = $5, expires_at = $6, \
@@ -232,5 +240,5 @@ async fn add_secret(
     }
     change.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
     let target = Target { kind: "key", id: &hex::encode(id), name: &old.caller.key_name };
-    audit::note(change, actor, "key.sign_in", target, &json!({ "expires_at": ends_at })).await
+    audit::record_event(change, actor, "key.sign_in", target, &json!({ "expires_at": ends_at })).await
 }

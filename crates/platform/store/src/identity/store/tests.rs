@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use support::PostgresServer;
 
 impl Store {
-    async fn find(&self, hash: &KeyHash) -> Result<Option<Found>, StoreError> {
+    async fn find(&self, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreError> {
         Ok(self.find_all(&[*hash]).await?.remove(0))
     }
 }
@@ -39,7 +39,7 @@ async fn suite(store: Store) {
     many::who_is_suspended_is_refused_until_it_is_resumed(&store).await;
     many::a_profile_sets_the_limits_of_all_who_have_it(&store).await;
     many::what_another_gateway_has_is_taken_over_whole_or_not_at_all(&store).await;
-    query_plans::none_scans(store.database()).await;
+    query_plans::assert_no_scans(store.database()).await;
     store.database().close().await;
 }
 
@@ -93,7 +93,7 @@ async fn concurrent_starts_migrate_once_and_both_schemas_have_the_same_columns()
                      ORDER BY 1",
         ),
     ] {
-        let rows = store.all(sql(query)).await.unwrap();
+        let rows = store.fetch_all(sql(query)).await.unwrap();
         let mut places: Vec<String> = rows.iter().map(|row| row.text("place").unwrap()).collect();
         places.sort();
         columns.push(places);
@@ -120,8 +120,9 @@ use crate::identity::key::Key;
 use crate::identity::secret::{KeyHash, Secret};
 
 async fn a_key_lives(store: &Store) {
-    let limits =
-        Limits { rps: 5, ..Limits::default() }.with(QuotaWindow::Day.tokens(), 100).with(QuotaWindow::Month.money(), 7);
+    let limits = Limits { rps: 5, ..Limits::default() }
+        .with_quota(QuotaWindow::Day.tokens(), 100)
+        .with_quota(QuotaWindow::Month.budget(), 7);
     let new = NewKey {
         limits,
         models: vec!["a*".into()],
@@ -144,7 +145,7 @@ async fn a_key_lives(store: &Store) {
     let revoked = store.revoke(key.caller.key_id, &actor()).await.unwrap();
     assert_eq!(store.revoke(key.caller.key_id, &actor()).await.unwrap().revoked_at, revoked.revoked_at);
     assert!(store.find(&secret.hash()).await.unwrap().unwrap().revoked);
-    assert!(store.in_force(None, 100).await.unwrap().iter().all(|(hash, ..)| *hash != secret.hash()));
+    assert!(store.active_keys(None, 100).await.unwrap().iter().all(|(hash, ..)| *hash != secret.hash()));
     let actions: Vec<_> =
         store.audit(None).await.unwrap().into_iter().map(|event| (event.action, event.actor)).collect();
     let by = "ann (tok_12345678)".to_owned();
@@ -211,7 +212,7 @@ async fn limits_of_user_and_team_come_with_the_key(store: &Store) {
     let record = store.find(&secret.hash()).await.unwrap().unwrap().record;
     assert_eq!((record.user.unwrap().limits.rps, record.team), (20, None));
     let scope = user.scope;
-    assert_eq!(store.limits_of(scope).await.unwrap().unwrap().version, 2);
+    assert_eq!(store.tenant_limits(scope).await.unwrap().unwrap().version, 2);
     store.remove(scope, "bob", &actor()).await.unwrap();
     assert!(store.find(&secret.hash()).await.unwrap().unwrap().revoked);
 }
@@ -261,12 +262,12 @@ async fn text_is_only_ever_a_value(store: &Store) {
 }
 
 async fn a_request_is_done_once(store: &Store) {
-    let once = Once::new("root", "k-1", b"{}");
-    assert_eq!(store.done(&once).await.unwrap(), None);
+    let once = IdempotentRequest::new("root", "k-1", b"{}");
+    assert_eq!(store.find_completed(&once).await.unwrap(), None);
     let (key, _) = store.create(&NewKey::named("once"), Some(&once), &actor()).await.unwrap();
-    assert_eq!(store.done(&once).await.unwrap(), Some(hex::encode(key.caller.key_id)));
-    assert_eq!(store.done(&Once::new("other", "k-1", b"{}")).await.unwrap(), None);
-    let other = store.done(&Once::new("root", "k-1", b"{1}")).await.unwrap_err();
+    assert_eq!(store.find_completed(&once).await.unwrap(), Some(hex::encode(key.caller.key_id)));
+    assert_eq!(store.find_completed(&IdempotentRequest::new("other", "k-1", b"{}")).await.unwrap(), None);
+    let other = store.find_completed(&IdempotentRequest::new("root", "k-1", b"{1}")).await.unwrap_err();
     assert!(matches!(other, StoreError::Conflict { field: "Idempotency-Key", .. }));
     let again = store.create(&NewKey::named("twice"), Some(&once), &actor()).await.unwrap_err();
     assert!(matches!(again, StoreError::Conflict { field: "Idempotency-Key", .. }));
@@ -277,7 +278,7 @@ async fn lists_come_in_the_order_of_making(store: &Store) {
     let all = store.list(true, &ListPage::default()).await.unwrap();
     let names: Vec<_> = all.iter().map(|key| key.caller.key_name.to_string()).collect();
     assert_eq!(names, ["lives", "rotated", "of bob", "taken", "stale", "once"]);
-    let rest = store.list(false, &ListPage::behind(Some(all[2].caller.key_id))).await.unwrap();
+    let rest = store.list(false, &ListPage::starting_after(Some(all[2].caller.key_id))).await.unwrap();
     assert_eq!(rest.len(), 3);
     for (part, expected) in [("OF b", 1), ("e", 5), ("%", 0), ("_", 0), ("!", 0)] {
         let found = store.list(true, &ListPage { part: part.into(), ..ListPage::default() }).await.unwrap();
@@ -289,7 +290,7 @@ async fn lists_come_in_the_order_of_making(store: &Store) {
         );
     }
     let mut hashes = Vec::new();
-    while let Some((hash, ..)) = store.in_force(hashes.last(), 2).await.unwrap().last() {
+    while let Some((hash, ..)) = store.active_keys(hashes.last(), 2).await.unwrap().last() {
         hashes.push(*hash);
     }
     assert!(hashes.is_sorted_by_key(|hash| hash.0) && hashes.len() == 2);
@@ -305,7 +306,8 @@ async fn secrets_are_found_together(store: &Store) {
     let unknown = KeyHash([0; 32]);
     let hashes = [first.hash(), unknown, other.hash(), third.hash(), second.hash()];
     let found = store.find_all(&hashes).await.unwrap();
-    let ends = |found: &Option<Found>| found.as_ref().map(|found| (found.record.name.clone(), found.record.expires_at));
+    let ends =
+        |found: &Option<KeyMatch>| found.as_ref().map(|found| (found.record.name.clone(), found.record.expires_at));
     let together = |ends_at| Some(("together".to_owned(), ends_at));
     let expected =
         [together(Some(until)), None, Some(("other".to_owned(), None)), together(None), together(Some(until))];
@@ -323,7 +325,7 @@ async fn names_of_all_kinds_are_found(store: &Store) {
     assert_eq!(store.get(&by_name).await.unwrap().caller.key_id, second.caller.key_id, "the last one that had it");
     let key = ledger::model::Scope { kind: ledger::model::ScopeKind::Key, id: first.caller.key_id };
     assert_eq!(store.names(&[key]).await.unwrap()[&key], "again");
-    let unknown = store.list(true, &ListPage::behind(Some([9; 16]))).await.unwrap_err();
+    let unknown = store.list(true, &ListPage::starting_after(Some([9; 16]))).await.unwrap_err();
     assert!(matches!(unknown, StoreError::Invalid { field: "after", .. }), "{unknown}");
 }
 
@@ -352,9 +354,9 @@ async fn what_keys_have_used_is_written_where_it_changed(store: &Store) {
         ids.push(store.create(&NewKey::named(name), None, &Actor::node()).await.unwrap().0.caller.key_id);
     }
     let note = async |used: [u64; 2], resets_at| {
-        let uses = ids.iter().zip(used).map(|(&key, used)| DayUse { key, used, resets_at });
-        let unknown = DayUse { key: [9; 16], used: 1, resets_at };
-        store.note_day_use(&uses.chain([unknown]).collect::<Vec<_>>()).await.unwrap()
+        let uses = ids.iter().zip(used).map(|(&key, used)| DailyUsage { key, used, resets_at });
+        let unknown = DailyUsage { key: [9; 16], used: 1, resets_at };
+        store.record_daily_usage(&uses.chain([unknown]).collect::<Vec<_>>()).await.unwrap()
     };
     assert_eq!(note([0, 0], 10).await, 0);
     assert_eq!(note([5, 0], 10).await, 1);
@@ -367,6 +369,6 @@ async fn what_keys_have_used_is_written_where_it_changed(store: &Store) {
     assert_eq!(note([0, 7], 20).await, 0);
     let row = "SELECT current_usage, reset_at FROM token_metadata \
                WHERE token_hash = (SELECT key_hash FROM api_keys WHERE id = $1)";
-    let row = store.all(sql(row).bind(ids[1])).await.unwrap().remove(0);
-    assert_eq!((row.whole("current_usage").unwrap(), row.whole("reset_at").unwrap()), (7, 20));
+    let row = store.fetch_all(sql(row).bind(ids[1])).await.unwrap().remove(0);
+    assert_eq!((row.unsigned("current_usage").unwrap(), row.unsigned("reset_at").unwrap()), (7, 20));
 }

@@ -15,9 +15,9 @@ const KINDS: [ScopeKind; 4] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team,
 
 /// A limit that a request reached, and the limit's value at that time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
-pub struct LimitMet {
+pub struct ReachedLimit {
     /// The owner of the limit.
-    pub of: LimitOf,
+    pub of: ReachedLimitOwner,
     dimension: u8,
     /// The maximum allowed concurrently, per `per_us`, or per quota window. It is 0 if the value was unknown.
     pub most: u64,
@@ -29,7 +29,7 @@ pub struct LimitMet {
 
 /// The owner of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
-pub enum LimitOf {
+pub enum ReachedLimitOwner {
     /// A model or one of its targets, identified by the label of the pool.
     Pool(Arc<str>),
     /// A key, user, team or session, identified by the number of its scope type and its ID.
@@ -45,19 +45,19 @@ pub fn dimension_number(dimension: Dimension) -> u8 {
 }
 
 /// Returns the dimension that is stored under a number.
-pub fn dimension_of(number: u8) -> Dimension {
+pub fn dimension_from_number(number: u8) -> Dimension {
     let quota = number.checked_sub(QUOTAS).and_then(|kind| QuotaKind::ALL.get(usize::from(kind)));
     quota.map_or_else(|| DIMENSIONS[usize::from(number) % DIMENSIONS.len()], |kind| Dimension::Quota(*kind))
 }
 
-impl LimitMet {
+impl ReachedLimit {
     /// Creates a limit with a known owner and dimension but an unknown value.
-    pub fn unknown(of: LimitOf, dimension: Dimension) -> Self {
+    pub fn unknown(of: ReachedLimitOwner, dimension: Dimension) -> Self {
         Self { of, dimension: dimension_number(dimension), most: 0, per_us: 0, is_providers: false }
     }
 
     /// Captures a limit of a key, user, team or session.
-    pub fn of_tenant(limits: &TenantLimits, dimension: Dimension) -> Self {
+    pub fn for_tenant(limits: &TenantLimits, dimension: Dimension) -> Self {
         let met = Self::unknown(limits.scope.into(), dimension);
         match dimension {
             Dimension::Quota(kind) => Self { most: limits.quotas.get(kind).map_or(0, |limit| limit.most), ..met },
@@ -68,7 +68,7 @@ impl LimitMet {
 
     /// Captures a pool's limit for `dimension`, or its tightest limit if no dimension is given. Returns `None` if the
     /// pool has no such limit.
-    pub fn of_pool(pool: &PoolView, dimension: Option<Dimension>) -> Option<Self> {
+    pub fn for_pool(pool: &PoolView, dimension: Option<Dimension>) -> Option<Self> {
         let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
         let is_full = pool.common.concurrent.is_some_and(|most| pool.permits_out >= most);
         let left = |bucket: BucketView| u128::from(bucket.level) * 1_000_000 / u128::from(bucket.limit.burst.max(1));
@@ -78,7 +78,7 @@ impl LimitMet {
             rate.map_or(Dimension::Concurrent, |(_, rate)| rate)
         };
         let dimension = dimension.unwrap_or_else(tightest);
-        let met = Self::unknown(LimitOf::Pool(pool.name.clone()), dimension);
+        let met = Self::unknown(ReachedLimitOwner::Pool(pool.name.clone()), dimension);
         if dimension == Dimension::Concurrent {
             return Some(Self { most: pool.limits.concurrent?, ..met });
         }
@@ -100,26 +100,26 @@ impl LimitMet {
 
     /// Returns the dimension that the limit applies to.
     pub fn dimension(&self) -> Dimension {
-        dimension_of(self.dimension)
+        dimension_from_number(self.dimension)
     }
 
     /// Returns the tenant that owns the limit, or `None` for a pool's limit.
     pub fn scope(&self) -> Option<Scope> {
         match self.of {
-            LimitOf::Pool(_) => None,
-            LimitOf::Tenant(kind, id) => Some(Scope { kind: *KINDS.get(usize::from(kind))?, id }),
+            ReachedLimitOwner::Pool(_) => None,
+            ReachedLimitOwner::Tenant(kind, id) => Some(Scope { kind: *KINDS.get(usize::from(kind))?, id }),
         }
     }
 
     pub(super) fn pool_mut(&mut self) -> Option<&mut Arc<str>> {
         match &mut self.of {
-            LimitOf::Pool(label) => Some(label),
-            LimitOf::Tenant(..) => None,
+            ReachedLimitOwner::Pool(label) => Some(label),
+            ReachedLimitOwner::Tenant(..) => None,
         }
     }
 }
 
-impl From<Scope> for LimitOf {
+impl From<Scope> for ReachedLimitOwner {
     fn from(scope: Scope) -> Self {
         Self::Tenant((0..).zip(KINDS).find(|(_, kind)| *kind == scope.kind).map_or(0, |(number, _)| number), scope.id)
     }

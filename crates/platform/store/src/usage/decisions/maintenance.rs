@@ -8,19 +8,19 @@ use jobs::{Job, Jobs, Schedule};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const SLOTS_OF_HOUR: u64 = 3_600_000_000 / SLOT_US;
-const LOOK_EVERY: Duration = Duration::from_secs(300);
+const SLOTS_PER_HOUR: u64 = 3_600_000_000 / SLOT_US;
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(300);
 /// The maximum number of pages that one statement deletes, which keeps lock times short.
 const REMOVED_MAX: u64 = 200;
 
 /// The idle time after which a slot is unlikely to receive more pages.
 const QUIET_US: u64 = 2 * SLOT_US;
 /// The average number of entries per page above which merging gains little.
-const FULL_ENOUGH: usize = 256;
+const MERGE_THRESHOLD: usize = 256;
 
 /// The retention limits for decisions. The most recent decisions are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeptDecisions {
+pub struct DecisionRetention {
     /// The retention period in days. 0 disables the recording of decisions.
     pub days: u64,
     /// The maximum total size of the pages.
@@ -28,9 +28,9 @@ pub struct KeptDecisions {
 }
 
 /// Starts the job that deletes decisions beyond their age and size limits. Every node may run it.
-pub fn keep_decisions(jobs: &Jobs, database: Database, kept: KeptDecisions) {
+pub fn start_decision_cleanup(jobs: &Jobs, database: Database, kept: DecisionRetention) {
     // A starting node has more urgent queries.
-    let schedule = Schedule::every(LOOK_EVERY).first_after(Duration::from_secs(10));
+    let schedule = Schedule::every(CLEANUP_INTERVAL).first_after(Duration::from_secs(10));
     jobs.schedule(Job::new("decision-retention").needs_database(), schedule, database, move |database| {
         Box::pin(async move {
             remove(database, kept, base::clock::wall_us()).await?;
@@ -40,20 +40,20 @@ pub fn keep_decisions(jobs: &Jobs, database: Database, kept: KeptDecisions) {
 }
 
 /// Deletes the pages that exceed the retention limits at the time `wall_us`.
-pub(super) async fn remove(database: &Database, kept: KeptDecisions, wall_us: u64) -> Result<(), sqlx::Error> {
-    let by_age = (wall_us / SLOT_US).saturating_sub(kept.days.saturating_mul(24 * SLOTS_OF_HOUR));
+pub(super) async fn remove(database: &Database, kept: DecisionRetention, wall_us: u64) -> Result<(), sqlx::Error> {
+    let by_age = (wall_us / SLOT_US).saturating_sub(kept.days.saturating_mul(24 * SLOTS_PER_HOUR));
     let hours = sql("SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM decision_pages \
                      WHERE slot >= $1 GROUP BY slot / 360 ORDER BY 1 DESC");
     let mut room = kept.bytes;
     let mut first = by_age;
-    for hour in database.all(hours.bind(by_age)).await? {
-        let begins = hour.whole("first")?;
-        let bytes = hour.whole("bytes")?;
+    for hour in database.fetch_all(hours.bind(by_age)).await? {
+        let begins = hour.unsigned("first")?;
+        let bytes = hour.unsigned("bytes")?;
         if bytes <= room {
             room -= bytes;
             continue;
         }
-        let slots = table::slot_sizes(database, begins..(begins / SLOTS_OF_HOUR + 1) * SLOTS_OF_HOUR).await?;
+        let slots = table::slot_sizes(database, begins..(begins / SLOTS_PER_HOUR + 1) * SLOTS_PER_HOUR).await?;
         let too_much = slots.iter().rev().find(|slot| room.checked_sub(slot.bytes).map(|left| room = left).is_none());
         first = too_much.map_or(begins, |slot| slot.number + 1);
         tracing::info!("deleting decision records early because they exceed `usage.decisions_max_mb`");
@@ -68,21 +68,21 @@ pub(super) async fn remove(database: &Database, kept: KeptDecisions, wall_us: u6
 
 /// The slots to which this node has recently added pages.
 #[derive(Debug, Default)]
-pub(in crate::usage) struct LooseSlots(BTreeMap<u64, Loose>);
+pub(in crate::usage) struct UnmergedSlots(BTreeMap<u64, UnmergedSlot>);
 
 #[derive(Debug, Default)]
-struct Loose {
+struct UnmergedSlot {
     pages: usize,
     entries: usize,
     boot_us: u64,
 }
 
-impl LooseSlots {
+impl UnmergedSlots {
     /// Records the number of pages and entries added to each slot.
-    pub(in crate::usage) fn note(&mut self, added: BTreeMap<u64, (usize, usize)>, boot_us: u64) {
+    pub(in crate::usage) fn record(&mut self, added: BTreeMap<u64, (usize, usize)>, boot_us: u64) {
         for (slot, (pages, entries)) in added {
             let loose = self.0.entry(slot).or_default();
-            *loose = Loose { pages: loose.pages + pages, entries: loose.entries + entries, boot_us };
+            *loose = UnmergedSlot { pages: loose.pages + pages, entries: loose.entries + entries, boot_us };
         }
     }
 
@@ -90,9 +90,9 @@ impl LooseSlots {
     /// more space.
     pub(in crate::usage) async fn merge(&mut self, database: &Database, node: u64, boot_us: u64) {
         let quiet: Vec<_> = self.0.extract_if(.., |_, loose| boot_us >= loose.boot_us + QUIET_US).collect();
-        for (slot, Loose { pages, entries, .. }) in quiet {
+        for (slot, UnmergedSlot { pages, entries, .. }) in quiet {
             if pages > 1
-                && entries < pages * FULL_ENOUGH
+                && entries < pages * MERGE_THRESHOLD
                 && let Err(error) = table::merge(database, node, slot).await
             {
                 tracing::debug!(%error, "failed to merge pages of decision records");

@@ -3,7 +3,7 @@
 //! Packing runs for every request. A head that was seen before is therefore not decoded again, and each request's facts
 //! are copied to the page as raw bytes.
 
-use super::page::{FORM, PAGE_MAX, Page, Record, Request, SLOT_MS, VERSION, came_ms, slot_of};
+use super::page::{BINCODE_CONFIG, PAGE_MAX, Page, Record, Request, SLOT_MS, VERSION, arrival_ms, slot_for_request};
 use super::record::{Decision, Head};
 use bincode::Encode;
 use bincode::enc::Encoder;
@@ -25,11 +25,11 @@ pub(in crate::usage) struct Packer {
     places: HashMap<Arc<[u8]>, usize>,
     /// The index of the most recent head of each key.
     latest: HashMap<[u8; KEY_BYTES], usize>,
-    gathered: Vec<Gathered>,
+    gathered: Vec<BufferedDecision>,
 }
 
 #[derive(Debug)]
-struct Gathered {
+struct BufferedDecision {
     head: usize,
     request: [u8; 16],
     call: u8,
@@ -41,16 +41,16 @@ struct Gathered {
 
 /// An encoded page, with its slot and its number of decisions.
 #[derive(Debug)]
-pub(super) struct Packed {
+pub(super) struct PackedPage {
     pub(super) slot: u64,
     pub(super) entries: usize,
     pub(super) bytes: Vec<u8>,
 }
 
 /// Bytes that are already encoded and are written unchanged.
-struct Written<'a>(&'a [u8]);
+struct RawBytes<'a>(&'a [u8]);
 
-impl Encode for Written<'_> {
+impl Encode for RawBytes<'_> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         encoder.writer().write(self.0)
     }
@@ -58,10 +58,11 @@ impl Encode for Written<'_> {
 
 impl Packer {
     /// Creates a packer that contains these decisions.
-    pub(super) fn of(decisions: impl IntoIterator<Item = Decision>) -> Self {
+    pub(super) fn from_decisions(decisions: impl IntoIterator<Item = Decision>) -> Self {
         let mut packer = Self::default();
         for decision in decisions {
-            packer.add(bincode::encode_to_vec(decision, FORM).expect("memory takes all that is written to it"));
+            packer
+                .add(bincode::encode_to_vec(decision, BINCODE_CONFIG).expect("memory takes all that is written to it"));
         }
         packer
     }
@@ -70,12 +71,12 @@ impl Packer {
     pub(in crate::usage) fn add(&mut self, bytes: Vec<u8>) {
         let read = self.head(&bytes).and_then(|head| {
             let length = self.heads[head].0.len();
-            let (own, more) = bincode::decode_from_slice(&bytes[length..], FORM).ok()?;
+            let (own, more) = bincode::decode_from_slice(&bytes[length..], BINCODE_CONFIG).ok()?;
             Some((head, own, length + more))
         });
         match read {
             Some((head, (request, call, at_us), facts_at)) => {
-                self.gathered.push(Gathered { head, request, call, at_us, bytes, facts_at });
+                self.gathered.push(BufferedDecision { head, request, call, at_us, bytes, facts_at });
             }
             // An unreadable decision must not block the usage records.
             None => tracing::error!("skipped an unreadable decision record in the usage journal"),
@@ -96,11 +97,11 @@ impl Packer {
     }
 
     /// Packs the collected decisions into pages, ordered by slot.
-    pub(super) fn pages(&self) -> Vec<Packed> {
-        let mut by_slot: BTreeMap<u64, Vec<&Gathered>> = BTreeMap::new();
-        self.gathered.iter().for_each(|one| by_slot.entry(slot_of(&one.request)).or_default().push(one));
+    pub(super) fn pages(&self) -> Vec<PackedPage> {
+        let mut by_slot: BTreeMap<u64, Vec<&BufferedDecision>> = BTreeMap::new();
+        self.gathered.iter().for_each(|one| by_slot.entry(slot_for_request(&one.request)).or_default().push(one));
         let chunks = by_slot.iter().flat_map(|(slot, all)| all.chunks(PAGE_MAX).map(|some| (*slot, some)));
-        chunks.map(|(slot, some)| Packed { slot, entries: some.len(), bytes: self.page(some) }).collect()
+        chunks.map(|(slot, some)| PackedPage { slot, entries: some.len(), bytes: self.page(some) }).collect()
     }
 
     /// Returns the index of the head at the start of an encoded decision. A prefix match is sufficient because no
@@ -112,17 +113,17 @@ impl Packer {
         if let Some(place) = before.or_else(|| self.latest.get(key).copied().filter(is_it)) {
             return Some(place);
         }
-        let (head, length): (Head, usize) = bincode::decode_from_slice(bytes, FORM).ok()?;
+        let (head, length): (Head, usize) = bincode::decode_from_slice(bytes, BINCODE_CONFIG).ok()?;
         let written = Arc::<[u8]>::from(&bytes[..length]);
         let has_key = head.who.key.is_some();
-        let place = place_of(&mut self.places, &mut self.heads, written.clone(), || (written, head));
+        let place = intern(&mut self.places, &mut self.heads, written.clone(), || (written, head));
         if has_key {
             self.latest.insert(*key, place);
         }
         Some(place)
     }
 
-    fn page(&self, decisions: &[&Gathered]) -> Vec<u8> {
+    fn page(&self, decisions: &[&BufferedDecision]) -> Vec<u8> {
         let mut page = Page { processes: Vec::new(), terms: Vec::new(), records: Vec::new() };
         let mut records = vec![None; self.heads.len()];
         let mut terms = HashMap::new();
@@ -133,7 +134,7 @@ impl Packer {
             let place = *records[decision.head].get_or_insert_with(|| {
                 page.records.push(Record {
                     who: head.who,
-                    terms: place_of(&mut terms, &mut page.terms, &head.terms, || head.terms.clone()),
+                    terms: intern(&mut terms, &mut page.terms, &head.terms, || head.terms.clone()),
                     limit: head.limit.clone(),
                     refusal: head.refusal.clone(),
                     requests: Vec::new(),
@@ -142,26 +143,27 @@ impl Packer {
             });
             let process: [u8; 6] = std::array::from_fn(|at| id[6 + at]);
             page.records[place].requests.push(Request {
-                ms_in_slot: came_ms(id) % SLOT_MS,
+                ms_in_slot: arrival_ms(id) % SLOT_MS,
                 process: match page.processes.last() == Some(&process) {
                     true => page.processes.len() - 1,
-                    false => place_of(&mut processes, &mut page.processes, process, || process),
+                    false => intern(&mut processes, &mut page.processes, process, || process),
                 },
                 counter: u32::from_be_bytes(std::array::from_fn(|at| id[12 + at])),
                 call: decision.call,
-                after_us: decision.at_us.wrapping_sub(came_ms(id) * 1_000).cast_signed(),
-                facts: Written(&decision.bytes[decision.facts_at..]),
+                after_us: decision.at_us.wrapping_sub(arrival_ms(id) * 1_000).cast_signed(),
+                facts: RawBytes(&decision.bytes[decision.facts_at..]),
             });
         }
         let mut bytes = Vec::with_capacity(64 * decisions.len());
         bytes.push(VERSION);
-        bincode::encode_into_std_write(&page, &mut bytes, FORM).expect("memory takes all that is written to it");
+        bincode::encode_into_std_write(&page, &mut bytes, BINCODE_CONFIG)
+            .expect("memory takes all that is written to it");
         bytes
     }
 }
 
 /// Returns the index of `key` in `list`, appending a new value if the key is absent.
-fn place_of<K: Eq + Hash, V>(
+fn intern<K: Eq + Hash, V>(
     places: &mut HashMap<K, usize>,
     list: &mut Vec<V>,
     key: K,

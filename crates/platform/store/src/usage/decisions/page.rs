@@ -5,8 +5,8 @@
 //!
 //! The layout is one version byte, followed by a bincode-encoded [`Page`].
 
-use super::limit::LimitMet;
-use super::record::{Facts, Head, Refusal, Terms, Who};
+use super::limit::ReachedLimit;
+use super::record::{CallerIds, DecisionDetails, DecisionParams, Head, RecordedError};
 use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use bincode::{Decode, Encode};
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ pub(super) const VERSION: u8 = 1;
 
 /// The bincode configuration for decisions in pages and in the journal. The limit caps the memory that corrupt data can
 /// allocate.
-pub(in crate::usage) const FORM: Configuration<LittleEndian, Varint, Limit<{ 16 << 20 }>> =
+pub(in crate::usage) const BINCODE_CONFIG: Configuration<LittleEndian, Varint, Limit<{ 16 << 20 }>> =
     config::standard().with_limit();
 
 /// The decisions for all requests that arrived within one time slot, on any node.
@@ -50,25 +50,25 @@ pub struct Entry {
     /// The wall-clock time at which capacity was requested.
     pub at_us: u64,
     /// The details that are specific to this entry.
-    pub facts: Facts,
+    pub facts: DecisionDetails,
 }
 
-/// A page of decisions. `F` is [`Facts`] or a type with the same encoding.
+/// A page of decisions. `F` is [`DecisionDetails`] or a type with the same encoding.
 #[derive(Encode, Decode)]
 pub(super) struct Page<F> {
     /// The distinct process components of the request IDs.
     pub(super) processes: Vec<[u8; 6]>,
-    pub(super) terms: Vec<Terms>,
+    pub(super) terms: Vec<DecisionParams>,
     pub(super) records: Vec<Record<F>>,
 }
 
 /// A group of decisions with the same head.
 #[derive(Encode, Decode)]
 pub(super) struct Record<F> {
-    pub(super) who: Who,
+    pub(super) who: CallerIds,
     pub(super) terms: usize,
-    pub(super) limit: Option<Box<LimitMet>>,
-    pub(super) refusal: Option<Box<Refusal>>,
+    pub(super) limit: Option<Box<ReachedLimit>>,
+    pub(super) refusal: Option<Box<RecordedError>>,
     pub(super) requests: Vec<Request<F>>,
 }
 
@@ -84,22 +84,23 @@ pub(super) struct Request<F> {
 }
 
 /// Returns the slot in which a request arrived, derived from the request ID.
-pub fn slot_of(request: &[u8; 16]) -> u64 {
-    came_ms(request) / SLOT_MS
+pub fn slot_for_request(request: &[u8; 16]) -> u64 {
+    arrival_ms(request) / SLOT_MS
 }
 
-pub(super) fn came_ms(request: &[u8; 16]) -> u64 {
+pub(super) fn arrival_ms(request: &[u8; 16]) -> u64 {
     request[..6].iter().fold(0, |ms, byte| ms << 8 | u64::from(*byte))
 }
 
 impl Slot {
     /// Builds a slot from pages, each paired with the node that wrote it. Entries that were shipped twice are
     /// deduplicated. Returns `None` if a page cannot be decoded.
-    pub(super) fn of_pages<'a>(number: u64, pages: impl IntoIterator<Item = (u64, &'a [u8])>) -> Option<Self> {
+    pub(super) fn from_pages<'a>(number: u64, pages: impl IntoIterator<Item = (u64, &'a [u8])>) -> Option<Self> {
         let mut slot = Self { number, ..Self::default() };
         let mut heads = HashMap::new();
         for (node, bytes) in pages {
-            let page: Page<Facts> = bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, FORM).ok()?.0;
+            let page: Page<DecisionDetails> =
+                bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, BINCODE_CONFIG).ok()?.0;
             for Record { who, terms, limit, refusal, requests } in page.records {
                 let next = heads.len();
                 let head = Head { who, terms: page.terms.get(terms)?.clone(), limit, refusal };
@@ -123,7 +124,7 @@ impl Slot {
     }
 
     /// Returns the wall-clock time at which the slot starts.
-    pub fn begins_us(&self) -> u64 {
+    pub fn start_us(&self) -> u64 {
         self.number * SLOT_US
     }
 
@@ -138,15 +139,15 @@ impl Slot {
     }
 
     /// Returns the number of requests in this slot that have the same head as `entry`.
-    pub fn count_like(&self, entry: &Entry) -> u64 {
+    pub fn count_similar(&self, entry: &Entry) -> u64 {
         self.entries.iter().filter(|other| other.head == entry.head).map(|other| other.facts.count()).sum()
     }
 }
 
 impl Entry {
     /// Returns the wall-clock time at which the request arrived.
-    pub fn came_us(&self) -> u64 {
-        came_ms(&self.request) * 1_000
+    pub fn arrival_us(&self) -> u64 {
+        arrival_ms(&self.request) * 1_000
     }
 
     /// Returns the time at which the decision was made.

@@ -2,14 +2,14 @@
 //!
 //! These structs are stored in bincode format, so adding a field requires a new journal version and a new page version.
 
-use super::limit::LimitMet;
+use super::limit::ReachedLimit;
 use crate::usage::record::{CallId, RequestId};
 use bincode::{Decode, Encode};
 use ledger::model::{Scope, ScopeKind, Spend};
 use std::sync::Arc;
 
 /// The attempt number that marks the end of a request that got no response from a provider.
-pub const LAST: u8 = u8::MAX;
+pub const FINAL_ATTEMPT: u8 = u8::MAX;
 
 /// The maximum stored length of a name or message, in bytes.
 const TEXT_MAX: usize = 400;
@@ -21,31 +21,31 @@ pub struct Decision {
     pub head: Head,
     /// The ID of the request, which starts with its arrival time.
     pub request: [u8; 16],
-    /// The number of the attempt, or [`LAST`].
+    /// The number of the attempt, or [`FINAL_ATTEMPT`].
     pub call: u8,
     /// The time at which capacity was requested, or at which the request was rejected before that, in microseconds
     /// since the Unix epoch.
     pub at_us: u64,
     /// The details that are specific to this decision.
-    pub facts: Facts,
+    pub facts: DecisionDetails,
 }
 
 /// The fields that equal decisions share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Head {
     /// The caller.
-    pub who: Who,
+    pub who: CallerIds,
     /// The parameters of the request.
-    pub terms: Terms,
+    pub terms: DecisionParams,
     /// The limit that rejected or delayed the request.
-    pub limit: Option<Box<LimitMet>>,
+    pub limit: Option<Box<ReachedLimit>>,
     /// The error that the client received.
-    pub refusal: Option<Box<Refusal>>,
+    pub refusal: Option<Box<RecordedError>>,
 }
 
 /// The IDs of a request's caller. All are `None` if the API key was invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
-pub struct Who {
+pub struct CallerIds {
     /// The ID of the API key.
     pub key: Option<[u8; 16]>,
     /// The ID of the user.
@@ -56,7 +56,7 @@ pub struct Who {
 
 /// The parameters of a request. A name is `None` if the request ended before the name was known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct Terms {
+pub struct DecisionParams {
     /// The model name that the client requested.
     pub model: Option<Arc<str>>,
     /// The label of the model's pool.
@@ -75,7 +75,7 @@ pub struct Terms {
 
 /// An error that a client received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct Refusal {
+pub struct RecordedError {
     /// The HTTP status code.
     pub status: u16,
     /// The machine-readable error code.
@@ -86,18 +86,18 @@ pub struct Refusal {
 
 /// The details that differ between decisions with the same head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Facts {
+pub struct DecisionDetails {
     /// The capacity that the request needed, or `None` if the request ended before admission.
-    pub size: Option<Size>,
+    pub size: Option<RequestSize>,
     /// The time that the request waited for capacity.
     pub wait: Wait,
     /// The outcome of the attempt.
-    pub end: End,
+    pub end: AttemptEnd,
 }
 
 /// The capacity that a request needs from its limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Size {
+pub struct RequestSize {
     /// The number of input tokens, as counted by the gateway.
     pub prompt_tokens: u64,
     /// The amounts to reserve.
@@ -127,7 +127,7 @@ pub struct Amounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Wait {
     /// The cause of the wait.
-    pub for_what: Waited,
+    pub for_what: WaitCause,
     /// The duration of the wait, in microseconds.
     pub us: u64,
     /// The one-based queue position on arrival, or 0 if the request was not queued or never received its position.
@@ -136,7 +136,7 @@ pub struct Wait {
 
 /// The cause of a request's wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub enum Waited {
+pub enum WaitCause {
     /// The request did not wait, because its node decided locally.
     #[default]
     No,
@@ -148,21 +148,21 @@ pub enum Waited {
 
 /// The outcome of an attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub enum End {
+pub enum AttemptEnd {
     /// The client disconnected before any target was called.
     #[default]
     Left,
     /// The connection to the target failed, and nothing was charged.
     Unreached,
     /// The request was sent to the target.
-    Called(Called),
+    Called(CallDetails),
     /// The gateway rejected the request.
-    Refused(Refused),
+    Refused(RejectionDetails),
 }
 
 /// The result of an attempt that was sent to a target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Called {
+pub struct CallDetails {
     /// The provider's HTTP status, or 0 if none was received.
     pub http_status: u16,
     /// Whether the response was interrupted.
@@ -181,7 +181,7 @@ pub struct Called {
 
 /// The state of the limit at the time of a rejection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Refused {
+pub struct RejectionDetails {
     /// The delay after which a retry may succeed, or 0 if it is unknown.
     pub retry_ms: u64,
     /// The used amount of the quota that rejected the request.
@@ -201,7 +201,7 @@ impl Decision {
     }
 
     /// Truncates names and messages that exceed the stored length, because clients control some of them.
-    pub fn cut_texts(&mut self) {
+    pub fn truncate_texts(&mut self) {
         let Head { terms, limit, refusal, .. } = &mut self.head;
         let names = [&mut terms.model, &mut terms.pool, &mut terms.target].into_iter().flatten();
         let sentence = refusal.iter_mut().map(|refusal| &mut refusal.sentence);
@@ -213,7 +213,7 @@ impl Decision {
     }
 }
 
-impl Who {
+impl CallerIds {
     /// Returns the scopes of the caller's key, user and team, omitting any that are absent.
     pub fn scopes(self) -> impl Iterator<Item = Scope> {
         let ids = [(ScopeKind::Key, self.key), (ScopeKind::User, self.user), (ScopeKind::Team, self.team)];
@@ -222,24 +222,24 @@ impl Who {
 
     /// Returns the caller's scope that owns a limit. Per-model quotas have scopes that are separate from their owner's
     /// scope.
-    pub fn owner_of(self, limit: Scope) -> Option<Scope> {
-        let [first, last] = if limit.is_of_models() { limit.owner_ids() } else { [limit.id; 2] };
+    pub fn limit_owner(self, limit: Scope) -> Option<Scope> {
+        let [first, last] = if limit.is_per_model() { limit.owner_ids() } else { [limit.id; 2] };
         self.scopes().find(|own| own.kind == limit.kind && (first..=last).contains(&own.id))
     }
 }
 
-impl Facts {
+impl DecisionDetails {
     /// Returns the number of requests that this decision represents.
     pub fn count(&self) -> u64 {
         match self.end {
-            End::Refused(refused) => refused.more.saturating_add(1),
+            AttemptEnd::Refused(refused) => refused.more.saturating_add(1),
             _ => 1,
         }
     }
 
     /// Returns the time spent waiting for capacity. A round at the leader does not count.
     pub fn queued_us(&self) -> u64 {
-        if self.wait.for_what == Waited::Capacity { self.wait.us } else { 0 }
+        if self.wait.for_what == WaitCause::Capacity { self.wait.us } else { 0 }
     }
 }
 

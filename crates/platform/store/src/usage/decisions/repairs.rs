@@ -28,15 +28,15 @@ pub async fn repairs(database: &Database) -> Result<Vec<Repair>, sqlx::Error> {
     let query = sql("SELECT number, subject, key_id, from_at, to_at, ended_before FROM quota_repairs ORDER BY number");
     let read = |row: &Row| {
         Ok(Repair {
-            number: row.whole("number")?,
+            number: row.unsigned("number")?,
             subject: row.text("subject")?,
             key: row.optional_bytes("key_id")?,
-            from_us: row.whole("from_at")?,
-            to_us: row.whole("to_at")?,
-            ended_before_us: row.whole("ended_before")?,
+            from_us: row.unsigned("from_at")?,
+            to_us: row.unsigned("to_at")?,
+            ended_before_us: row.unsigned("ended_before")?,
         })
     };
-    database.all(query).await?.iter().map(read).collect()
+    database.fetch_all(query).await?.iter().map(read).collect()
 }
 
 /// Records a repair before it is applied. Returns `false` if a concurrent repair has taken the same number.
@@ -54,6 +54,6 @@ pub async fn claim_repair(database: &Database, repair: &Repair) -> Result<bool, 
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn forget_repair(database: &Database, number: u64) -> Result<(), sqlx::Error> {
+pub async fn delete_repair(database: &Database, number: u64) -> Result<(), sqlx::Error> {
     database.run(sql("DELETE FROM quota_repairs WHERE number = $1").bind(number)).await.map(drop)
 }

@@ -1,11 +1,11 @@
 //! SQL storage for pages of decisions. Pages are written in the same transaction as usage records and are read by time
 //! slot.
 
-use super::packer::{Packed, Packer};
+use super::packer::{PackedPage, Packer};
 use super::page::Slot;
 use super::record::Decision;
-use crate::db::sql::{Row, sql, unreadable};
-use crate::db::{Change, Database};
+use crate::db::sql::{Row, decode_error, sql};
+use crate::db::{Database, DbTransaction};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -22,12 +22,12 @@ pub struct SlotSize {
 
 /// Writes a node's decisions, and returns the number of pages and entries added to each slot.
 pub(in crate::usage) async fn add_decisions(
-    change: &mut Change,
+    change: &mut DbTransaction,
     node: u64,
     decisions: &Packer,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
     let mut added: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
-    for Packed { slot, entries, bytes } in decisions.pages() {
+    for PackedPage { slot, entries, bytes } in decisions.pages() {
         let mut id = [0; 8];
         getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
         let insert =
@@ -48,9 +48,9 @@ pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<
     let query = sql("SELECT slot, CAST(sum(entries) AS BIGINT) AS entries, CAST(sum(bytes) AS BIGINT) AS bytes \
                      FROM decision_pages WHERE slot >= $1 AND slot < $2 GROUP BY slot ORDER BY slot");
     let read = |row: &Row| {
-        Ok(SlotSize { number: row.whole("slot")?, entries: row.whole("entries")?, bytes: row.whole("bytes")? })
+        Ok(SlotSize { number: row.unsigned("slot")?, entries: row.unsigned("entries")?, bytes: row.unsigned("bytes")? })
     };
-    database.all(query.bind(numbers.start).bind(numbers.end)).await?.iter().map(read).collect()
+    database.fetch_all(query.bind(numbers.start).bind(numbers.end)).await?.iter().map(read).collect()
 }
 
 /// Returns all decisions in a range of slots, in order. They are loaded into memory, so check their number with
@@ -60,7 +60,7 @@ pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<
 /// Returns an error if the database is unavailable or a page is corrupt.
 pub async fn slots(database: &Database, numbers: Range<u64>) -> Result<Vec<Slot>, sqlx::Error> {
     let query = sql("SELECT slot, node, page FROM decision_pages WHERE slot >= $1 AND slot < $2");
-    let rows = database.all(query.bind(numbers.start).bind(numbers.end)).await?;
+    let rows = database.fetch_all(query.bind(numbers.start).bind(numbers.end)).await?;
     // Decoding many pages would delay the requests on this thread.
     let read = tokio::task::spawn_blocking(move || read(&rows)).await;
     read.map_err(|broken| std::io::Error::other(broken.to_string()))?
@@ -70,11 +70,11 @@ fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
     let mut pages: BTreeMap<u64, Vec<(u64, Vec<u8>)>> = BTreeMap::new();
     for row in rows {
         let page = row.optional_blob("page")?.unwrap_or_default();
-        pages.entry(row.whole("slot")?).or_default().push((row.whole("node")?, page));
+        pages.entry(row.unsigned("slot")?).or_default().push((row.unsigned("node")?, page));
     }
     let slot = |(number, pages): (u64, Vec<(u64, Vec<u8>)>)| {
-        let slot = Slot::of_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])));
-        slot.ok_or_else(|| unreadable("page", "is corrupt or was written by a newer release"))
+        let slot = Slot::from_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])));
+        slot.ok_or_else(|| decode_error("page", "is corrupt or was written by a newer release"))
     };
     pages.into_iter().map(slot).collect()
 }
@@ -83,7 +83,7 @@ fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut change = database.begin().await?;
     let taken = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
-    let Some(slot) = read(&change.all(taken.bind(number).bind(node)).await?)?.pop() else { return Ok(()) };
+    let Some(slot) = read(&change.fetch_all(taken.bind(number).bind(node)).await?)?.pop() else { return Ok(()) };
     let mut entries: Vec<_> = slot.entries.iter().collect();
     entries.sort_by_key(|entry| entry.head);
     let decisions = entries.into_iter().map(|entry| Decision {
@@ -93,6 +93,6 @@ pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result
         at_us: entry.at_us,
         facts: entry.facts,
     });
-    add_decisions(&mut change, node, &Packer::of(decisions)).await?;
+    add_decisions(&mut change, node, &Packer::from_decisions(decisions)).await?;
     change.commit().await
 }

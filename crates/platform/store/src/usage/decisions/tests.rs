@@ -22,26 +22,36 @@ fn id(ms: u64, counter: u32) -> [u8; 16] {
 pub(in crate::usage) fn refused(key: u8, ms: u64) -> Decision {
     let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
     let head = Head {
-        who: Who { key: Some([key; 16]), user: None, team: Some(team.id) },
-        terms: Terms { model: Some("größer".into()), pool: Some("g*".into()), priority: 5, ..Terms::default() },
-        limit: Some(Box::new(LimitMet::unknown(team.into(), QuotaWindow::Day.money().dimension()))),
-        refusal: Some(Box::new(Refusal { status: 429, reason: "quota".into(), sentence: "too little".into() })),
+        who: CallerIds { key: Some([key; 16]), user: None, team: Some(team.id) },
+        terms: DecisionParams {
+            model: Some("größer".into()),
+            pool: Some("g*".into()),
+            priority: 5,
+            ..DecisionParams::default()
+        },
+        limit: Some(Box::new(ReachedLimit::unknown(team.into(), QuotaWindow::Day.budget().dimension()))),
+        refusal: Some(Box::new(RecordedError { status: 429, reason: "quota".into(), sentence: "too little".into() })),
     };
-    let size = Size { prompt_tokens: 1_000 + ms, ..Size::default() };
-    let facts = Facts { size: Some(size), wait: Wait::default(), end: End::Refused(Refused::default()) };
+    let size = RequestSize { prompt_tokens: 1_000 + ms, ..RequestSize::default() };
+    let facts = DecisionDetails {
+        size: Some(size),
+        wait: Wait::default(),
+        end: AttemptEnd::Refused(RejectionDetails::default()),
+    };
     let request = id(NOON_MS + ms, u32::try_from(ms % DAY_MS).unwrap());
-    Decision { head, request, call: LAST, at_us: (NOON_MS + ms) * 1_000 + 250, facts }
+    Decision { head, request, call: FINAL_ATTEMPT, at_us: (NOON_MS + ms) * 1_000 + 250, facts }
 }
 
 fn served(key: u8, ms: u64) -> Decision {
     let mut decision = refused(key, ms);
     (decision.head.limit, decision.head.refusal, decision.call) = (None, None, 0);
-    decision.facts.end = End::Called(Called { http_status: 200, took_us: 1_234_567, ..Called::default() });
+    decision.facts.end =
+        AttemptEnd::Called(CallDetails { http_status: 200, took_us: 1_234_567, ..CallDetails::default() });
     decision
 }
 
 fn pack(decisions: &[Decision]) -> Vec<u8> {
-    Packer::of(decisions.iter().cloned()).pages().remove(0).bytes
+    Packer::from_decisions(decisions.iter().cloned()).pages().remove(0).bytes
 }
 
 fn as_decisions(slot: &Slot) -> Vec<Decision> {
@@ -63,7 +73,7 @@ async fn databases(dir: &std::path::Path, server: &support::PostgresServer) -> [
 
 async fn pages(database: &Database) -> u64 {
     let query = sql("SELECT count(*) AS n FROM decision_pages WHERE slot >= 0");
-    database.first(query).await.unwrap().unwrap().whole("n").unwrap()
+    database.fetch_optional(query).await.unwrap().unwrap().unsigned("n").unwrap()
 }
 
 #[test]
@@ -73,12 +83,12 @@ fn packed_decisions_are_read_once_and_identical_rejections_share_a_record() {
     all[5].at_us -= 60_000_000;
     let bytes = pack(&all);
     assert!(bytes.len() < 900 * 36, "{}", bytes.len());
-    let number = slot_of(&all[0].request);
-    let slot = Slot::of_pages(number, [(1, &bytes[..]), (1, &bytes[..])]).unwrap();
+    let number = slot_for_request(&all[0].request);
+    let slot = Slot::from_pages(number, [(1, &bytes[..]), (1, &bytes[..])]).unwrap();
     assert_eq!((as_decisions(&slot), slot.heads.len()), (all, 2));
-    assert_eq!(slot.count_like(&slot.entries[1]), 800);
+    assert_eq!(slot.count_similar(&slot.entries[1]), 800);
     for end in 0..bytes.len().min(400) {
-        assert_eq!(Slot::of_pages(number, [(1, &bytes[..end])]), None, "{end}");
+        assert_eq!(Slot::from_pages(number, [(1, &bytes[..end])]), None, "{end}");
     }
 }
 
@@ -87,7 +97,7 @@ fn packed_decisions_are_read_once_and_identical_rejections_share_a_record() {
 fn the_first_page_format_is_read_and_written() {
     let page = hex::decode(include_str!("page-1.hex").trim()).unwrap();
     let all = [served(1, 5), refused(2, 7)];
-    let slot = Slot::of_pages(slot_of(&all[0].request), [(1, &page[..])]);
+    let slot = Slot::from_pages(slot_for_request(&all[0].request), [(1, &page[..])]);
     assert_eq!(slot.as_ref().map(as_decisions), Some(all.to_vec()));
     assert_eq!(hex::encode(pack(&all)), hex::encode(page));
 }
@@ -102,9 +112,9 @@ fn repeated_heads_are_distinguished_from_heads_with_the_same_prefix() {
         let all: Vec<Decision> = (0..200).map(|ms| kinds[(ms * ms / 7 + batch) as usize % 4](ms)).collect();
         packer.clear();
         packer.add(vec![0xff; 40]);
-        all.iter().for_each(|decision| packer.add(bincode::encode_to_vec(decision, FORM).unwrap()));
+        all.iter().for_each(|decision| packer.add(bincode::encode_to_vec(decision, BINCODE_CONFIG).unwrap()));
         let [page] = &packer.pages()[..] else { panic!("{:?}", packer.pages()) };
-        let slot = Slot::of_pages(page.slot, [(1, &page.bytes[..])]).unwrap();
+        let slot = Slot::from_pages(page.slot, [(1, &page.bytes[..])]).unwrap();
         assert_eq!((as_decisions(&slot), slot.heads.len(), page.entries), (all, 4, 200));
     }
 }
@@ -113,7 +123,7 @@ fn repeated_heads_are_distinguished_from_heads_with_the_same_prefix() {
 fn every_limit_has_a_unique_number() {
     let rates = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
     for dimension in rates.into_iter().chain([Dimension::Concurrent]).chain(QuotaKind::ALL.map(Dimension::Quota)) {
-        assert_eq!(dimension_of(dimension_number(dimension)), dimension);
+        assert_eq!(dimension_from_number(dimension_number(dimension)), dimension);
     }
 }
 
@@ -127,22 +137,22 @@ async fn decisions_survive_a_restart_and_an_idle_slot_is_one_page() {
         let mut long = served(1, 0);
         long.head.terms.model = Some("€".repeat(10_000).into());
         let journal = open();
-        let mut call = journal.intent(intent(1)).unwrap();
-        call.decided(Box::new(long));
+        let mut call = journal.record_intent(intent(1)).unwrap();
+        call.set_decision(Box::new(long));
         call.settle(&settled(5)).unwrap();
         drop(journal);
         let journal = open();
         let mut shipper = Shipper::new(journal.clone(), database.clone());
         for ms in 1..=5 {
-            journal.decided(refused(2, ms)).unwrap();
+            journal.record_decision(refused(2, ms)).unwrap();
             shipper.ship().await.unwrap();
         }
         let number = NOON_MS * 1_000 / SLOT_US;
         let before = slots(&database, number..number + 1).await.unwrap();
         assert_eq!((before[0].entries.len(), pages(&database).await), (6, 6));
         assert_eq!(before[0].heads[before[0].entries[0].head].terms.model.as_deref(), Some(&*"€".repeat(133)));
-        let mut loose = LooseSlots::default();
-        loose.note([(number, (6, 6))].into(), 0);
+        let mut loose = UnmergedSlots::default();
+        loose.record([(number, (6, 6))].into(), 0);
         loose.merge(&database, 0, 1_000_000).await;
         assert_eq!(pages(&database).await, 6, "more may come");
         loose.merge(&database, 0, 60_000_000).await;
@@ -159,11 +169,11 @@ async fn the_latest_decisions_are_retained_within_age_and_size_limits() {
         // Fill three slots on each of twenty days.
         let times = (0..20).flat_map(|day| [0, 10_000, 20_000].map(|ms| day * DAY_MS + ms));
         let mut change = database.begin().await.unwrap();
-        add_decisions(&mut change, 1, &Packer::of(times.map(|ms| refused(1, ms)))).await.unwrap();
+        add_decisions(&mut change, 1, &Packer::from_decisions(times.map(|ms| refused(1, ms)))).await.unwrap();
         change.commit().await.unwrap();
         let now_us = (NOON_MS + 19 * DAY_MS + 60_000) * 1_000;
         let left = async |days, bytes| {
-            maintenance::remove(&database, KeptDecisions { days, bytes }, now_us).await.unwrap();
+            maintenance::remove(&database, DecisionRetention { days, bytes }, now_us).await.unwrap();
             slot_sizes(&database, 0..u64::MAX).await.unwrap()
         };
         let of_days = left(14, u64::MAX).await;
@@ -175,8 +185,8 @@ async fn the_latest_decisions_are_retained_within_age_and_size_limits() {
             Repair { number: 1, subject: "pool:m".into(), key: None, from_us: 1, to_us: 2, ended_before_us: 3 };
         assert!(claim_repair(&database, &repair).await.unwrap() && !claim_repair(&database, &repair).await.unwrap());
         assert_eq!(repairs(&database).await.unwrap(), [repair]);
-        forget_repair(&database, 1).await.unwrap();
+        delete_repair(&database, 1).await.unwrap();
         slots(&database, 0..1).await.unwrap();
-        crate::db::query_plans::none_scans(&database).await;
+        crate::db::query_plans::assert_no_scans(&database).await;
     }
 }

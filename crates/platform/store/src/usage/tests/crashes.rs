@@ -7,17 +7,17 @@ use super::*;
 fn an_intent_without_a_completion_is_open_after_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
-    assert_eq!(journal.recover().last_life, LastLife::Unknown);
-    let one = journal.intent(intent(1)).unwrap();
-    let two = journal.intent(intent(2)).unwrap();
+    assert_eq!(journal.recover().last_life, PreviousRun::Unknown);
+    let one = journal.record_intent(intent(1)).unwrap();
+    let two = journal.record_intent(intent(2)).unwrap();
     one.settle(&settled(10)).unwrap();
     killed(journal, vec![two]);
     let again = open(dir.path());
     assert_eq!(left(&again), [intent(2)]);
-    assert_eq!(again.recover().last_life, LastLife::SameBoot);
+    assert_eq!(again.recover().last_life, PreviousRun::SameBoot);
     drop(again);
     let rebooted = Journal::open(dir.path(), &options("another boot")).unwrap();
-    assert_eq!(rebooted.recover().last_life, LastLife::OtherBoot);
+    assert_eq!(rebooted.recover().last_life, PreviousRun::OtherBoot);
     assert!(!rebooted.recover().open[0].same_boot);
 }
 
@@ -25,13 +25,13 @@ fn an_intent_without_a_completion_is_open_after_a_kill() {
 fn a_dropped_attempt_is_marked_interrupted_and_charged_in_full() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
-    drop(journal.intent(intent(1)).unwrap());
+    drop(journal.record_intent(intent(1)).unwrap());
     let mut ends = Vec::new();
-    journal.calls_of(Incarnation(4), |intent, settled| ends.push((intent.clone(), settled.cloned()))).unwrap();
+    journal.for_each_call(Incarnation(4), |intent, settled| ends.push((intent.clone(), settled.cloned()))).unwrap();
     let [(begun, None), (of, Some(end))] = &ends[..] else { panic!("{ends:?}") };
     assert_eq!(begun, of);
     assert_eq!((of, end.status, end.charged_tokens), (&intent(1), Status::Cut, 1_001));
-    journal.calls_of(Incarnation(5), |_, _| panic!("of another life")).unwrap();
+    journal.for_each_call(Incarnation(5), |_, _| panic!("of another life")).unwrap();
     drop(journal);
     assert!(left(&open(dir.path())).is_empty());
 }
@@ -40,7 +40,7 @@ fn a_dropped_attempt_is_marked_interrupted_and_charged_in_full() {
 fn a_written_off_attempt_is_not_reopened() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
-    let calls = (1..=2).map(|n| journal.intent(intent(n)).unwrap()).collect();
+    let calls = (1..=2).map(|n| journal.record_intent(intent(n)).unwrap()).collect();
     killed(journal, calls);
     let journal = open(dir.path());
     journal.write_off(&intent(1)).unwrap();
@@ -50,7 +50,7 @@ fn a_written_off_attempt_is_not_reopened() {
     let journal = open(dir.path());
     assert_eq!(left(&journal), [intent(2)]);
     let mut ends = 0;
-    journal.calls_of(Incarnation(4), |_, settled| ends += u32::from(settled.is_some())).unwrap();
+    journal.for_each_call(Incarnation(4), |_, settled| ends += u32::from(settled.is_some())).unwrap();
     assert_eq!(ends, 1);
 }
 
@@ -58,7 +58,7 @@ fn a_written_off_attempt_is_not_reopened() {
 fn the_last_record_can_be_truncated_at_any_byte() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
-    let mut calls: Vec<_> = (1..=2).map(|n| journal.intent(intent(n)).unwrap()).collect();
+    let mut calls: Vec<_> = (1..=2).map(|n| journal.record_intent(intent(n)).unwrap()).collect();
     let whole = journal.writer().end().offset;
     calls.pop().unwrap().settle(&settled(5)).unwrap();
     let all = journal.writer().end().offset;
@@ -88,7 +88,7 @@ fn a_header_can_be_truncated_at_any_byte() {
         let dir = copy(dir.path());
         fs::OpenOptions::new().write(true).open(last_segment(dir.path())).unwrap().set_len(end).unwrap();
         let journal = open(dir.path());
-        killed(journal.clone(), vec![journal.intent(intent(1)).unwrap()]);
+        killed(journal.clone(), vec![journal.record_intent(intent(1)).unwrap()]);
         drop(journal);
         assert_eq!(left(&open(dir.path())), [intent(1)]);
     }
@@ -98,9 +98,9 @@ fn a_header_can_be_truncated_at_any_byte() {
 fn unsynced_garbage_is_truncated_after_a_power_failure() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
-    let call = journal.intent(intent(1)).unwrap();
+    let call = journal.record_intent(intent(1)).unwrap();
     let whole = usize::try_from(journal.writer().end().offset).unwrap();
-    let unsynced: Vec<_> = (2..5).map(|n| journal.intent(intent(n)).unwrap()).collect();
+    let unsynced: Vec<_> = (2..5).map(|n| journal.record_intent(intent(n)).unwrap()).collect();
     killed(journal, unsynced.into_iter().chain([call]).collect());
     let bytes = fs::read(last_segment(dir.path())).unwrap();
     for spoil in [|byte: &mut u8| *byte = 0, |byte: &mut u8| *byte ^= 0x55] {
@@ -118,7 +118,7 @@ fn corruption_that_no_crash_explains_is_rejected_with_its_position() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let start = usize::try_from(journal.writer().end().offset).unwrap();
-    let calls = (1..=3).map(|n| journal.intent(intent(n)).unwrap()).collect();
+    let calls = (1..=3).map(|n| journal.record_intent(intent(n)).unwrap()).collect();
     killed(journal, calls);
     let mut bytes = fs::read(last_segment(dir.path())).unwrap();
     bytes[start + 30] ^= 1;
@@ -133,11 +133,11 @@ fn corruption_before_the_synced_offset_is_rejected_after_a_reboot_too() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let start = usize::try_from(journal.writer().end().offset).unwrap();
-    let mut calls = vec![journal.intent(intent(1)).unwrap()];
-    while journal.writer().synced() != journal.writer().end().offset {
+    let mut calls = vec![journal.record_intent(intent(1)).unwrap()];
+    while journal.writer().synced_len() != journal.writer().end().offset {
         std::thread::yield_now();
     }
-    calls.push(journal.intent(intent(2)).unwrap());
+    calls.push(journal.record_intent(intent(2)).unwrap());
     killed(journal, calls);
     let mut bytes = fs::read(last_segment(dir.path())).unwrap();
     bytes[start + 30] ^= 1;
@@ -151,7 +151,7 @@ fn a_corrupt_or_missing_middle_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for n in 1..=3 {
         let journal = open(dir.path());
-        killed(journal.clone(), vec![journal.intent(intent(n)).unwrap()]);
+        killed(journal.clone(), vec![journal.record_intent(intent(n)).unwrap()]);
     }
     let middle = segment::path(dir.path(), 2);
     let bytes = fs::read(&middle).unwrap();
@@ -183,7 +183,7 @@ fn sixty_four_writers_lose_and_mix_up_no_records_across_many_segments() {
                 for number in 0..50u8 {
                     let mut of = intent(number);
                     of.call.request.0[0] = writer;
-                    let call = journal.intent(of).unwrap();
+                    let call = journal.record_intent(of).unwrap();
                     match number % 10 {
                         0 => call.abandon(),
                         _ => call.settle(&settled(number.into())).unwrap(),
@@ -197,7 +197,9 @@ fn sixty_four_writers_lose_and_mix_up_no_records_across_many_segments() {
     assert!(segment::list(dir.path()).unwrap().len() > 50);
     assert_eq!(left(&again).len(), 64 * 5);
     let mut ended = BTreeSet::new();
-    again.calls_of(Incarnation(4), |intent, settled| assert!(settled.is_none() || ended.insert(intent.call))).unwrap();
+    again
+        .for_each_call(Incarnation(4), |intent, settled| assert!(settled.is_none() || ended.insert(intent.call)))
+        .unwrap();
     assert_eq!(ended.len(), 64 * 45);
 }
 
@@ -209,7 +211,7 @@ fn writing_two_records_is_cheap() {
     for number in 0..2_000u32 {
         let mut of = intent(1);
         of.call.request.0[..4].copy_from_slice(&number.to_le_bytes());
-        journal.intent(of).unwrap().settle(&settled(1)).unwrap();
+        journal.record_intent(of).unwrap().settle(&settled(1)).unwrap();
     }
     let each_us = (base::clock::boot_us() - start) / 2_000;
     // An optimized build takes about 10 us. The bound only catches gross mistakes, such as a sync per record.

@@ -9,7 +9,7 @@ use support::PostgresServer;
 const QUARTER_US: u64 = 900_000_000;
 
 /// Returns attempts that each used one type of unit, and a chat whose image is not its unit.
-fn media_calls(first: u8) -> Vec<(Intent, Settled)> {
+fn media_calls(first: u8) -> Vec<(Intent, SettledAttempt)> {
     let billed = [
         ("painter", "images=2 kind=images"),
         ("listener", "media_read=7 milliseconds=12500 kind=transcriptions"),
@@ -20,7 +20,7 @@ fn media_calls(first: u8) -> Vec<(Intent, Settled)> {
     ];
     // Repeated attempts make SQLite take the path on which the node sends its own totals.
     let call = |(number, (model, billed)): (u8, &(&str, &str))| {
-        let settled = Settled { billed: Some(Billed::parse(billed).unwrap()), ..settled(5) };
+        let settled = SettledAttempt { billed: Some(BillingDetails::parse(billed).unwrap()), ..settled(5) };
         (Intent { model: (*model).into(), ..intent(number) }, settled)
     };
     (first..).zip(billed.iter().cycle().take(12)).map(call).collect()
@@ -40,7 +40,7 @@ async fn records_from_before_and_after_the_upgrade_have_their_outcomes_and_quant
         // These connections were prepared before the upgrade, like the connections of a node that still runs.
         write(&previous, &calls[100..]).await;
         write(&previous, &media_calls(121)).await;
-        for by in By::ALL {
+        for by in GroupBy::ALL {
             let expected = expected(&database, by, Period::default(), &calendar).await;
             assert!(expected.values().map(|sum| sum.provider_errors).sum::<u64>() > 20);
             assert_eq!(report(&database, by, Period::default(), &calendar).await, expected, "{url} {by:?}");
@@ -48,7 +48,7 @@ async fn records_from_before_and_after_the_upgrade_have_their_outcomes_and_quant
         // The first period is read from the totals, and the second from the records.
         for end_us in [QUARTER_US, QUARTER_US - 1] {
             let period = Period { from: Bound::at(0), to: Bound::at(end_us) };
-            let rows = usage_charges(&database, &Only::default(), period, &calendar).await.unwrap();
+            let rows = usage_charges(&database, &ReportFilter::default(), period, &calendar).await.unwrap();
             for (model, amounts, measured) in [
                 ("painter", [8, 0, 0, 0, 0], 4),
                 ("listener", [0, 50_000, 0, 0, 0], 4),
@@ -87,19 +87,19 @@ async fn unsent_requests_count_once_in_every_report_and_never_in_a_closed_month(
         for _ in 0..2 {
             batch.write(&database).await.unwrap();
         }
-        let totals = async |by: By, period: Period| {
+        let totals = async |by: GroupBy, period: Period| {
             let mut total = UsageSum::default();
             for sum in report(&database, by, period, &calendar).await.values() {
                 total.add(sum);
             }
-            if by != By::Session {
-                let rows = usage_report(&database, &[by], &Only::default(), period, &calendar).await.unwrap();
+            if by != GroupBy::Session {
+                let rows = usage_report(&database, &[by], &ReportFilter::default(), period, &calendar).await.unwrap();
                 assert_eq!(rows.iter().map(|row| row.sum.rejected).sum::<u64>(), total.rejected, "{url} {by:?}");
             }
             [total.calls, total.rejected, total.unreachable]
         };
         let within_a_quarter = Period { from: Bound::at(at + 1), to: Bound::at(at + 9) };
-        for by in By::ALL {
+        for by in GroupBy::ALL {
             assert_eq!(totals(by, Period::default()).await, [0, 400, 1], "{url} {by:?}");
             assert_eq!(totals(by, december).await, [0, 400, 1], "{url} {by:?}");
             assert_eq!(totals(by, november.period).await, [0, 0, 0], "{url} {by:?}");
@@ -107,6 +107,6 @@ async fn unsent_requests_count_once_in_every_report_and_never_in_a_closed_month(
         }
         assert!(last_used(&database, &[[1; 16]]).await.unwrap().is_empty(), "a rejected request is not a use");
         retention::remove_sums(&database, at).await.unwrap();
-        assert_eq!(totals(By::Key, december).await, [0, 400, 0], "{url}");
+        assert_eq!(totals(GroupBy::Key, december).await, [0, 400, 0], "{url}");
     }
 }

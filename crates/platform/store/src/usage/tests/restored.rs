@@ -2,7 +2,7 @@
 //! totals.
 
 use super::*;
-use ledger::model::{Counted, LocalClock, QuotaWindow, Scope, ScopeKind, Windows};
+use ledger::model::{CountedQuotas, LocalClock, QuotaWindow, Scope, ScopeKind, Windows};
 use ledger::state::QuotaTotal;
 
 const WINDOWS: Windows = Windows { day: 20_780, month: 682, quarter: 0 };
@@ -18,14 +18,14 @@ async fn ids(database: &Database) -> Vec<String> {
 }
 
 fn used(journal: &Journal, numbers: std::ops::Range<u8>) {
-    numbers.for_each(|number| journal.intent(intent(number)).unwrap().settle(&settled(number.into())).unwrap());
+    numbers.for_each(|number| journal.record_intent(intent(number)).unwrap().settle(&settled(number.into())).unwrap());
 }
 
 /// A database dump that can be restored later.
 struct Dump(Vec<u8>);
 
 impl Dump {
-    async fn of(dir: &Path, database: Database) -> Self {
+    async fn capture(dir: &Path, database: Database) -> Self {
         database.close().await;
         Self(fs::read(dir.join("usage.db")).unwrap())
     }
@@ -48,7 +48,7 @@ async fn restoring_an_older_dump_reships_the_records_still_in_the_journal() {
     let first = database(dir.path(), "usage").await;
     used(&journal, 0..10);
     Shipper::new(journal.clone(), first.clone()).ship().await.unwrap();
-    let dump = Dump::of(dir.path(), first).await;
+    let dump = Dump::capture(dir.path(), first).await;
     let second = database(dir.path(), "usage").await;
     used(&journal, 10..30);
     Shipper::new(journal.clone(), second.clone()).ship().await.unwrap();
@@ -91,7 +91,7 @@ async fn records_missing_from_all_journals_are_reported_as_a_gap_with_its_times(
     let first = database(dir.path(), "usage").await;
     used(&journal, 0..5);
     Shipper::new(journal.clone(), first.clone()).ship().await.unwrap();
-    let dump = Dump::of(dir.path(), first).await;
+    let dump = Dump::capture(dir.path(), first).await;
     let second = database(dir.path(), "usage").await;
     used(&journal, 5..60);
     journal.writer().age();
@@ -134,15 +134,16 @@ async fn records_are_checked_against_the_ledger_by_scope_quota_and_window_on_bot
     let postgres = Database::open(&server.create("verify").unwrap()).await.unwrap();
     for (name, database) in [("sqlite", database(dir.path(), "usage").await), ("postgres", postgres)] {
         let journal = open(&dir.path().join(name));
-        let quotas = Counted::bit(ScopeKind::Key, QuotaWindow::Day.tokens())
-            | Counted::bit(ScopeKind::Team, QuotaWindow::Month.money());
+        let quotas = CountedQuotas::bit(ScopeKind::Key, QuotaWindow::Day.tokens())
+            | CountedQuotas::bit(ScopeKind::Team, QuotaWindow::Month.budget());
         for number in 0..6 {
             let mut of = intent(number);
             of.team = Some([3; 16]);
             // The first attempt counts against no quota, and the last counts in the previous day.
             let day = if number == 5 { WINDOWS.day - 1 } else { WINDOWS.day };
-            of.counted = Counted { windows: Windows { day, ..WINDOWS }, quotas: if number == 0 { 0 } else { quotas } };
-            journal.intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
+            of.counted =
+                CountedQuotas { windows: Windows { day, ..WINDOWS }, quotas: if number == 0 { 0 } else { quotas } };
+            journal.record_intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
         }
         Shipper::new(journal, database.clone()).ship().await.unwrap();
         let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
@@ -150,7 +151,7 @@ async fn records_are_checked_against_the_ledger_by_scope_quota_and_window_on_bot
         let right = [
             total(KEY, QuotaWindow::Day.tokens(), WINDOWS.day, 11 + 12 + 13 + 14),
             total(KEY, QuotaWindow::Day.tokens(), WINDOWS.day - 1, 15),
-            total(team, QuotaWindow::Month.money(), WINDOWS.month, 11 + 12 + 13 + 14 + 15),
+            total(team, QuotaWindow::Month.budget(), WINDOWS.month, 11 + 12 + 13 + 14 + 15),
         ];
         let compared = compare(&database, WINDOWS, || right.to_vec()).await.unwrap();
         assert_eq!((compared.windows, compared.differences), (3, vec![]), "{name}");
@@ -180,7 +181,7 @@ async fn hours_weeks_and_other_zones_days_are_checked_against_the_ledger_on_both
     let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
     for (name, database) in [("sqlite", database(dir.path(), "usage").await), ("postgres", postgres)] {
         let journal = open(&dir.path().join(name));
-        let bit = |scope, kind| Counted::bit(scope, kind);
+        let bit = |scope, kind| CountedQuotas::bit(scope, kind);
         let of_key =
             bit(ScopeKind::Key, QuotaWindow::Hour.requests()) | bit(ScopeKind::Key, QuotaWindow::Week.tokens());
         let quotas = of_key | bit(ScopeKind::Team, QuotaWindow::Day.tokens());
@@ -188,9 +189,9 @@ async fn hours_weeks_and_other_zones_days_are_checked_against_the_ledger_on_both
         for (number, quarter) in [(1, 93), (2, 92), (3, 88), (4, 56)] {
             let mut of = intent(number);
             of.team = Some([3; 16]);
-            of.counted = Counted { windows: Windows { quarter: WINDOWS.day * 96 + quarter, ..WINDOWS }, quotas };
+            of.counted = CountedQuotas { windows: Windows { quarter: WINDOWS.day * 96 + quarter, ..WINDOWS }, quotas };
             of.started_wall_us = of.counted.windows.quarter * 900_000_000;
-            journal.intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
+            journal.record_intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
         }
         Shipper::new(journal, database.clone()).ship().await.unwrap();
         let total = |scope, kind, window, used, clock| QuotaTotal { scope, kind, window, used, pending: 0, clock };
@@ -198,8 +199,8 @@ async fn hours_weeks_and_other_zones_days_are_checked_against_the_ledger_on_both
         let right = [
             total(KEY, QuotaWindow::Hour.requests(), hour, 2, None),
             total(KEY, QuotaWindow::Hour.requests(), hour - 1, 1, None),
-            total(KEY, QuotaWindow::Week.tokens(), now.of(QuotaWindow::Week.tokens()), 11 + 12 + 13 + 14, None),
-            total(KEY, QuotaWindow::Total.money(), 1, 999, None),
+            total(KEY, QuotaWindow::Week.tokens(), now.get(QuotaWindow::Week.tokens()), 11 + 12 + 13 + 14, None),
+            total(KEY, QuotaWindow::Total.budget(), 1, 999, None),
             total(team, QuotaWindow::Day.tokens(), WINDOWS.day + 1, 11 + 12 + 13, tokyo),
             total(team, QuotaWindow::Day.tokens(), WINDOWS.day, 14, tokyo),
         ];

@@ -20,14 +20,14 @@ async fn an_attempt_becomes_one_row_with_all_its_details() {
     let database = database(dir.path()).await;
     let mut of = intent(1);
     (of.user, of.session, of.tag) = (Some([2; 16]), Some([5; 16]), Some("cc".into()));
-    let end = Settled {
+    let end = SettledAttempt {
         streamed: true,
-        incomplete: Some(Incomplete::Estimated),
+        incomplete: Some(IncompleteReason::Estimated),
         findings: Some("card=monitor:1 email=redact:2".into()),
         id_at_provider: Some("theirs".into()),
         ..settled(u64::MAX)
     };
-    journal.intent(of.clone()).unwrap().settle(&end).unwrap();
+    journal.record_intent(of.clone()).unwrap().settle(&end).unwrap();
     assert_eq!(Shipper::new(journal, database.clone()).ship().await.unwrap(), 1);
     let expected = UsageRow {
         request_id: of.call.to_string(),
@@ -77,8 +77,8 @@ async fn rows_are_shipped_aggregated_and_removed_identically_on_both_databases()
             of.started_wall_us = 1_790_000_000_000_000 + u64::from(number) * 43_200_000_000;
             of.session = (number > 2).then_some([7; 16]);
             let tokens = if number == 4 { u64::MAX } else { number.into() };
-            let incomplete = (number > 3).then_some(Incomplete::Implausible);
-            journal.intent(of).unwrap().settle(&Settled { incomplete, ..settled(tokens) }).unwrap();
+            let incomplete = (number > 3).then_some(IncompleteReason::Implausible);
+            journal.record_intent(of).unwrap().settle(&SettledAttempt { incomplete, ..settled(tokens) }).unwrap();
         }
         Shipper::new(journal.clone(), database.clone()).ship().await.unwrap();
         let all = async |by| usage_sums(&database, by, Period::default(), &Calendar::utc()).await.unwrap();
@@ -86,18 +86,26 @@ async fn rows_are_shipped_aggregated_and_removed_identically_on_both_databases()
             all(by).await.into_iter().map(|sum| (sum.of, sum.calls, sum.charged_tokens)).collect()
         };
         let much = 1_000_000_000_000;
-        assert_eq!(sums(By::Model).await, [("gpt\u{fffd}x".to_owned(), 1, much), ("gpt".to_owned(), 4, 6)], "{name}");
+        assert_eq!(
+            sums(GroupBy::Model).await,
+            [("gpt\u{fffd}x".to_owned(), 1, much), ("gpt".to_owned(), 4, 6)],
+            "{name}"
+        );
         let [zero, one] = [0, 1].map(|byte: u8| hex::encode([byte; 16]));
-        assert_eq!(sums(By::User).await, [(zero, 2, much + 2), (one, 2, 4), (String::new(), 1, 0)], "{name}");
-        assert_eq!(sums(By::Session).await, [(hex::encode([7; 16]), 2, much + 3), (String::new(), 3, 3)], "{name}");
-        assert_eq!(all(By::Model).await.iter().map(|sum| sum.incomplete).collect::<Vec<_>>(), [1, 0], "{name}");
-        let days: Vec<_> = sums(By::Day).await.into_iter().map(|(day, calls, _)| (day, calls)).collect();
+        assert_eq!(sums(GroupBy::User).await, [(zero, 2, much + 2), (one, 2, 4), (String::new(), 1, 0)], "{name}");
+        assert_eq!(
+            sums(GroupBy::Session).await,
+            [(hex::encode([7; 16]), 2, much + 3), (String::new(), 3, 3)],
+            "{name}"
+        );
+        assert_eq!(all(GroupBy::Model).await.iter().map(|sum| sum.incomplete).collect::<Vec<_>>(), [1, 0], "{name}");
+        let days: Vec<_> = sums(GroupBy::Day).await.into_iter().map(|(day, calls, _)| (day, calls)).collect();
         assert_eq!(days, [("2026-09-21".to_owned(), 1), ("2026-09-22".to_owned(), 2), ("2026-09-23".to_owned(), 2)]);
         assert_eq!(retention::remove(&database, 0, 1_790_000_000_000_000 + 86_400_000_000).await.unwrap(), 2);
         assert_eq!(rows(&database).await.len(), 3);
         let windows = ledger::model::Windows { day: 20_000, month: 24_000, quarter: 0 };
         compare(&database, windows, Vec::new).await.unwrap();
-        query_plans::none_scans(&database).await;
+        query_plans::assert_no_scans(&database).await;
     }
 }
 
@@ -111,8 +119,8 @@ async fn old_rows_are_deleted_unless_their_window_may_be_open() {
     let add = async |number: u8, days: u64, quotas| {
         let mut of = intent(number);
         of.started_wall_us = now - days * DAY_US;
-        of.counted = ledger::model::Counted { quotas, ..Default::default() };
-        journal.intent(of).unwrap().settle(&settled(number.into())).unwrap();
+        of.counted = ledger::model::CountedQuotas { quotas, ..Default::default() };
+        journal.record_intent(of).unwrap().settle(&settled(number.into())).unwrap();
         Shipper::new(journal.clone(), database.clone()).ship().await.unwrap();
     };
     for (number, days, quotas) in [(0, 70, 1), (1, 70, 0), (2, 10, 1), (3, 10, 0), (4, 1, 0)] {
@@ -136,7 +144,7 @@ async fn shipping_again_from_any_position_adds_no_row() {
     for life in 0..4u8 {
         let journal = Journal::open(&path, &small).unwrap();
         for number in 0..10 {
-            journal.intent(intent(life * 10 + number)).unwrap().settle(&settled(number.into())).unwrap();
+            journal.record_intent(intent(life * 10 + number)).unwrap().settle(&settled(number.into())).unwrap();
         }
         let mut shipper = Shipper::new(journal.clone(), database.clone());
         assert!(shipper.ship().await.unwrap() >= 10);
@@ -158,7 +166,7 @@ async fn a_lost_attempt_is_one_row_at_its_reserved_amount_across_repeated_crashe
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");
     let journal = open(&path);
-    let calls = (1..=3).map(|n| journal.intent(intent(n)).unwrap()).collect();
+    let calls = (1..=3).map(|n| journal.record_intent(intent(n)).unwrap()).collect();
     killed(journal, calls);
     // Three runs crash right after the first, second and last write-off, before anything is shipped.
     for life in 0..3 {
@@ -184,7 +192,7 @@ async fn a_completion_that_was_shipped_but_lost_from_the_journal_stays_ok() {
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");
     let journal = open(&path);
-    let call = journal.intent(intent(1)).unwrap();
+    let call = journal.record_intent(intent(1)).unwrap();
     let before = journal.writer().end().offset;
     call.settle(&settled(5)).unwrap();
     Shipper::new(journal.clone(), database.clone()).ship().await.unwrap();
@@ -192,7 +200,7 @@ async fn a_completion_that_was_shipped_but_lost_from_the_journal_stays_ok() {
     fs::OpenOptions::new().write(true).open(last_segment(&path)).unwrap().set_len(before).unwrap();
     let journal = Journal::open(&path, &options("another boot")).unwrap();
     journal.write_off(&intent(1)).unwrap();
-    journal.intent(intent(2)).unwrap().settle(&settled(6)).unwrap();
+    journal.record_intent(intent(2)).unwrap().settle(&settled(6)).unwrap();
     Shipper::new(journal, database.clone()).ship().await.unwrap();
     let charged: Vec<_> = rows(&database).await.into_iter().map(|row| (row.status, row.charged_tokens)).collect();
     assert_eq!(charged, [("ok".to_owned(), 5), ("ok".to_owned(), 6)]);
@@ -206,7 +214,7 @@ async fn rows_wait_for_a_database_that_is_down() {
     let down = database(dir.path()).await;
     down.close().await;
     let mut shipper = Shipper::new(journal.clone(), down);
-    journal.intent(intent(1)).unwrap().settle(&settled(1)).unwrap();
+    journal.record_intent(intent(1)).unwrap().settle(&settled(1)).unwrap();
     for _ in 0..2 {
         assert!(matches!(shipper.ship().await, Err(ShipError::Database(_))));
     }
@@ -223,7 +231,7 @@ async fn a_running_shipper_flushes_pending_records_when_stopped() {
     let database = database(dir.path()).await;
     let jobs = jobs::Jobs::default();
     Shipper::new(journal.clone(), database.clone()).start(&jobs);
-    journal.intent(intent(1)).unwrap().settle(&settled(1)).unwrap();
+    journal.record_intent(intent(1)).unwrap().settle(&settled(1)).unwrap();
     let shipped = async {
         while rows(&database).await.is_empty() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -231,7 +239,7 @@ async fn a_running_shipper_flushes_pending_records_when_stopped() {
     };
     tokio::time::timeout(Duration::from_secs(10), shipped).await.unwrap();
     for number in 2..=200 {
-        journal.intent(intent(number)).unwrap().settle(&settled(1)).unwrap();
+        journal.record_intent(intent(number)).unwrap().settle(&settled(1)).unwrap();
     }
     jobs.stop().await;
     assert_eq!(rows(&database).await.len(), 200);
@@ -247,12 +255,12 @@ async fn shipped_segments_are_trimmed_unless_they_or_the_next_have_an_open_attem
     let mut shipper = Shipper::new(journal.clone(), database.clone());
     let mut number = 0;
     while journal.writer().end().segment == 1 {
-        journal.intent(intent(number)).unwrap().settle(&settled(1)).unwrap();
+        journal.record_intent(intent(number)).unwrap().settle(&settled(1)).unwrap();
         number += 1;
     }
-    let long = journal.intent(intent(200)).unwrap();
+    let long = journal.record_intent(intent(200)).unwrap();
     for number in number..50 {
-        journal.intent(intent(number)).unwrap().settle(&settled(1)).unwrap();
+        journal.record_intent(intent(number)).unwrap().settle(&settled(1)).unwrap();
     }
     let all = segment::list(&path).unwrap();
     shipper.ship().await.unwrap();
@@ -263,7 +271,7 @@ async fn shipped_segments_are_trimmed_unless_they_or_the_next_have_an_open_attem
     journal.writer().age();
     shipper.ship().await.unwrap();
     assert_eq!(segment::list(&path).unwrap(), [journal.writer().end().segment]);
-    journal.intent(intent(201)).unwrap().settle(&settled(3)).unwrap();
+    journal.record_intent(intent(201)).unwrap().settle(&settled(3)).unwrap();
     drop(shipper);
     drop(journal);
     let journal = Journal::open(&path, &small).unwrap();
@@ -277,7 +285,7 @@ async fn rows_are_read_in_pages_by_time() {
     let journal = open(&dir.path().join("journal"));
     let database = database(dir.path()).await;
     for number in 0..10 {
-        journal.intent(intent(number)).unwrap().settle(&settled(number.into())).unwrap();
+        journal.record_intent(intent(number)).unwrap().settle(&settled(number.into())).unwrap();
     }
     Shipper::new(journal, database.clone()).ship().await.unwrap();
     let from_wall_us = 1_000_002;
@@ -307,15 +315,15 @@ async fn rows_are_read_in_pages_by_time() {
         let (page, next) = latest_usage(&database, &latest).await.unwrap();
         assert_eq!((page.len(), next), (found, None));
     }
-    let third = usage_place(&database, &intent(3).call.to_string()).await.unwrap().unwrap();
-    assert_eq!(usage_place(&database, "req_none").await.unwrap(), None);
+    let third = usage_cursor(&database, &intent(3).call.to_string()).await.unwrap().unwrap();
+    assert_eq!(usage_cursor(&database, "req_none").await.unwrap(), None);
     // The period may start later than the cursor, and the cursor may refer to a deleted record.
-    let behind = async |after: &UsagePlace, from_wall_us| {
+    let behind = async |after: &UsageCursor, from_wall_us| {
         let query = UsageQuery { period: since(from_wall_us), after: Some(after.clone()), limit: 1 };
         usage_page(&database, &query).await.unwrap()[0].charged_tokens
     };
     assert_eq!((behind(&third, 0).await, behind(&third, 1_000_006).await), (4, 6));
-    assert_eq!(behind(&UsagePlace { request_id: "req_g".into(), ..third }, 0).await, 4);
+    assert_eq!(behind(&UsageCursor { request_id: "req_g".into(), ..third }, 0).await, 4);
 }
 
 /// A daily report contains the attempts that the day's budget counted. Days follow the quota time zone, and the
@@ -326,7 +334,7 @@ async fn report_days_match_budget_days() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
     let postgres = Database::open(&server.create("days").unwrap()).await.unwrap();
-    let calendar = Calendar::of("Asia/Kolkata").unwrap();
+    let calendar = Calendar::for_zone("Asia/Kolkata").unwrap();
     // This is 2026-11-23T00:00 in Kolkata.
     let day = 20_780;
     let midnight = 1_795_372_200_000_000;
@@ -347,10 +355,10 @@ async fn report_days_match_budget_days() {
         ] {
             let mut of = intent(number);
             (of.started_wall_us, of.counted.windows.day) = (began, counted);
-            journal.intent(of).unwrap().settle(&settled(number.into())).unwrap();
+            journal.record_intent(of).unwrap().settle(&settled(number.into())).unwrap();
         }
         Shipper::new(journal, database.clone()).ship().await.unwrap();
-        let days = usage_sums(&database, By::Day, Period::default(), &calendar).await.unwrap();
+        let days = usage_sums(&database, GroupBy::Day, Period::default(), &calendar).await.unwrap();
         let days: Vec<_> = days.iter().map(|sum| (sum.of.as_str(), sum.charged_tokens)).collect();
         assert_eq!(days, [("2026-11-22", 1 + 2 + 16 + 64), ("2026-11-23", 4 + 8 + 32)], "{name}");
         let begins = Bound { wall_us: midnight, day: Some(day) };
@@ -362,7 +370,7 @@ async fn report_days_match_budget_days() {
             (Period { from: Bound::at(midnight), ..from }, 2 + 8 + 32 + 64),
             (Period { to: Bound::at(midnight), ..before }, 1 + 4 + 16),
         ] {
-            let sums = usage_sums(&database, By::Model, period, &calendar).await.unwrap();
+            let sums = usage_sums(&database, GroupBy::Model, period, &calendar).await.unwrap();
             assert_eq!(sums[0].charged_tokens, expected, "{name} {period:?}");
             let page = UsageQuery { period, after: None, limit: PAGE_MAX };
             let rows = usage_page(&database, &page).await.unwrap();
@@ -377,7 +385,7 @@ async fn an_unsent_attempt_has_no_row_and_is_not_left_open() {
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");
     let journal = open(&path);
-    journal.intent(intent(1)).unwrap().void().unwrap();
+    journal.record_intent(intent(1)).unwrap().void().unwrap();
     assert_eq!(Shipper::new(journal.clone(), database.clone()).ship().await.unwrap(), 0);
     drop(journal);
     assert!(left(&open(&path)).is_empty());

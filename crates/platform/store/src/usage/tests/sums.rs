@@ -2,10 +2,10 @@
 //! when.
 
 use super::*;
-use crate::db::sql::{sql, sql_of};
+use crate::db::sql::{dynamic_sql, sql};
 use crate::db::{Schema, query_plans};
 use gateway_config::calendar::Calendar;
-use ledger::model::Counted;
+use ledger::model::CountedQuotas;
 use std::collections::BTreeMap;
 use support::PostgresServer;
 
@@ -29,7 +29,7 @@ impl Random {
 }
 
 /// Returns attempts spread over four days. Some are counted in the day before or after their start time.
-pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec<(Intent, Settled)> {
+pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec<(Intent, SettledAttempt)> {
     let call = |number: u64| {
         let mut of = intent(0);
         of.call.request.0[..8].copy_from_slice(&number.to_be_bytes());
@@ -41,16 +41,16 @@ pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec
         };
         let shown = of.started_wall_us + random.below(2 * 600_000_000) - 600_000_000;
         if random.below(3) > 0 {
-            of.counted = Counted { windows: calendar.windows(shown), quotas: 1 };
+            of.counted = CountedQuotas { windows: calendar.windows(shown), quotas: 1 };
         }
         (of.key_id, of.user, of.team) = (random.id(4).unwrap_or([9; 16]), random.id(3), random.id(3));
         (of.model, of.target) = (format!("m{}", random.below(3)).into(), format!("t{}", random.below(3)).into());
         of.tag = Some(random.below(3)).filter(|tag| *tag > 0).map(|tag| format!("tag {tag}").into());
         of.session = random.id(5);
         let status = [Status::Ok, Status::Ok, Status::Cut, Status::Lost][random.below(4) as usize];
-        let incomplete = (random.below(4) == 0).then_some(Incomplete::Estimated);
+        let incomplete = (random.below(4) == 0).then_some(IncompleteReason::Estimated);
         let http_status = [200, 200, 429, 500][usize::from(of.call.request.0[9]) % 4];
-        (of, Settled { status, incomplete, http_status, ..settled(random.below(1_000)) })
+        (of, SettledAttempt { status, incomplete, http_status, ..settled(random.below(1_000)) })
     };
     (0..count).map(call).collect()
 }
@@ -69,26 +69,26 @@ pub(super) async fn forget(database: &Database) {
     undo.extend(tables);
     undo.push("DELETE FROM _sqlx_migrations WHERE version IN (21, 24, 30)".to_owned());
     for statement in undo {
-        database.run(sql_of(statement)).await.unwrap();
+        database.run(dynamic_sql(statement)).await.unwrap();
     }
 }
 
-pub(super) async fn write(database: &Database, calls: &[(Intent, Settled)]) {
-    rows::begin_with(database, &mut calls.to_vec()).await.unwrap().commit().await.unwrap();
+pub(super) async fn write(database: &Database, calls: &[(Intent, SettledAttempt)]) {
+    rows::begin_and_insert(database, &mut calls.to_vec()).await.unwrap().commit().await.unwrap();
 }
 
 /// Computes the expected report by adding up individual records.
 pub(super) async fn expected(
     database: &Database,
-    by: By,
+    by: GroupBy,
     period: Period,
     calendar: &Calendar,
 ) -> BTreeMap<String, UsageSum> {
     let mut sums: BTreeMap<String, UsageSum> = BTreeMap::new();
     let counted = sql("SELECT request_id, day FROM usage_entries WHERE started_at >= 0");
-    let counted = database.all(counted).await.unwrap().into_iter();
+    let counted = database.fetch_all(counted).await.unwrap().into_iter();
     let counted: BTreeMap<_, _> =
-        counted.map(|row| (row.text("request_id").unwrap(), row.whole("day").unwrap())).collect();
+        counted.map(|row| (row.text("request_id").unwrap(), row.unsigned("day").unwrap())).collect();
     let mut query = UsageQuery { period, after: None, limit: PAGE_MAX };
     loop {
         let page = usage_page(database, &query).await.unwrap();
@@ -101,15 +101,15 @@ pub(super) async fn expected(
                 time::OffsetDateTime::from_unix_timestamp(day as i64 * 86_400).unwrap().date().to_string()
             };
             let of = match by {
-                By::Key => row.key_id.clone(),
-                By::User => row.user_id.clone().unwrap_or_default(),
-                By::Team => row.team_id.clone().unwrap_or_default(),
-                By::Model => row.model.clone(),
-                By::Provider => row.provider.clone(),
-                By::Tag => row.tag.clone().unwrap_or_default(),
-                By::Session => row.session_id.clone().unwrap_or_default(),
-                By::Day => day(),
-                By::Month => day()[..7].to_owned(),
+                GroupBy::Key => row.key_id.clone(),
+                GroupBy::User => row.user_id.clone().unwrap_or_default(),
+                GroupBy::Team => row.team_id.clone().unwrap_or_default(),
+                GroupBy::Model => row.model.clone(),
+                GroupBy::Provider => row.provider.clone(),
+                GroupBy::Tag => row.tag.clone().unwrap_or_default(),
+                GroupBy::Session => row.session_id.clone().unwrap_or_default(),
+                GroupBy::Day => day(),
+                GroupBy::Month => day()[..7].to_owned(),
             };
             let sum = sums.entry(of.clone()).or_insert_with(|| UsageSum { of, ..UsageSum::default() });
             sum.calls += 1;
@@ -131,7 +131,7 @@ pub(super) async fn expected(
 
 pub(super) async fn report(
     database: &Database,
-    by: By,
+    by: GroupBy,
     period: Period,
     calendar: &Calendar,
 ) -> BTreeMap<String, UsageSum> {
@@ -142,9 +142,9 @@ pub(super) async fn report(
 /// Runs a report with several dimensions and aggregates it by the dimension at index `place`.
 async fn folded(
     database: &Database,
-    by: &[By],
+    by: &[GroupBy],
     place: usize,
-    only: &Only,
+    only: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> BTreeMap<String, UsageSum> {
@@ -156,8 +156,12 @@ async fn folded(
     sums
 }
 
-const SEVERAL: [&[By]; 4] =
-    [&[By::Month, By::Team], &[By::Day, By::Key, By::Tag], &[By::Model, By::Provider], &[By::User, By::Day]];
+const SEVERAL: [&[GroupBy]; 4] = [
+    &[GroupBy::Month, GroupBy::Team],
+    &[GroupBy::Day, GroupBy::Key, GroupBy::Tag],
+    &[GroupBy::Model, GroupBy::Provider],
+    &[GroupBy::User, GroupBy::Day],
+];
 
 pub(super) async fn both(dir: &Path, server: &PostgresServer, name: &str) -> [String; 2] {
     // PostgreSQL would otherwise use sequential scans for small tables.
@@ -182,7 +186,7 @@ fn bound(calendar: &Calendar, random: &mut Random) -> Bound {
 async fn a_report_of_any_period_is_the_sum_of_its_rows() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
-    let calendar = Calendar::of("Asia/Kolkata").unwrap();
+    let calendar = Calendar::for_zone("Asia/Kolkata").unwrap();
     for url in both(dir.path(), &server, "any").await {
         let database = Database::open(&url).await.unwrap();
         let mut random = Random(7);
@@ -199,7 +203,7 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
         let mut found = 0;
         for (place, period) in periods.into_iter().enumerate() {
             // Check all dimensions for the first period, and a third of them for each later period.
-            for by in By::ALL.into_iter().enumerate().filter(|(way, _)| place == 0 || place % 3 == way % 3) {
+            for by in GroupBy::ALL.into_iter().enumerate().filter(|(way, _)| place == 0 || place % 3 == way % 3) {
                 let expected = expected(&database, by.1, period, &calendar).await;
                 assert_eq!(report(&database, by.1, period, &calendar).await, expected, "{url} {by:?} {period:?}");
                 found += expected.len();
@@ -207,21 +211,21 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
             let several = SEVERAL[place % SEVERAL.len()];
             for (at, by) in several.iter().enumerate() {
                 let expected = expected(&database, *by, period, &calendar).await;
-                let only = Only::default();
+                let only = ReportFilter::default();
                 assert_eq!(
                     folded(&database, several, at, &only, period, &calendar).await,
                     expected,
                     "{url} {several:?} {period:?}"
                 );
             }
-            let teams = expected(&database, By::Team, period, &calendar).await;
-            let only = Only { team: Some([1; 16]), ..Only::default() };
-            let days = folded(&database, &[By::Day], 0, &only, period, &calendar).await;
+            let teams = expected(&database, GroupBy::Team, period, &calendar).await;
+            let only = ReportFilter { team: Some([1; 16]), ..ReportFilter::default() };
+            let days = folded(&database, &[GroupBy::Day], 0, &only, period, &calendar).await;
             let expected = teams.get(&hex::encode([1; 16])).map_or(0, |sum| sum.charged_tokens);
             assert_eq!(days.values().map(|sum| sum.charged_tokens).sum::<u64>(), expected, "{url} {period:?}");
         }
         assert!(found > 200, "{found}");
-        query_plans::none_scans(&database).await;
+        query_plans::assert_no_scans(&database).await;
     }
 }
 
@@ -229,14 +233,15 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
 async fn a_report_of_years_is_the_sum_of_its_rows() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
-    let calendar = Calendar::of("Asia/Kolkata").unwrap();
+    let calendar = Calendar::for_zone("Asia/Kolkata").unwrap();
     for url in both(dir.path(), &server, "years").await {
         let database = Database::open(&url).await.unwrap();
         let mut random = Random(11);
         let mut calls = calls(400, &calendar, &mut random);
         // Spread the attempts over three years that include a leap day.
         for (of, _) in &mut calls {
-            (of.started_wall_us, of.counted) = (of.started_wall_us - random.below(1_100) * DAY_US, Counted::default());
+            (of.started_wall_us, of.counted) =
+                (of.started_wall_us - random.below(1_100) * DAY_US, CountedQuotas::default());
         }
         write(&database, &calls).await;
         for _ in 0..25 {
@@ -244,10 +249,10 @@ async fn a_report_of_years_is_the_sum_of_its_rows() {
             ends.sort_unstable();
             let [from, to] = ends.map(|wall_us| Bound { wall_us, day: Some(calendar.windows(wall_us).day) });
             let period = Period { from, to };
-            let expected = expected(&database, By::Key, period, &calendar).await;
-            assert_eq!(report(&database, By::Key, period, &calendar).await, expected, "{url} {period:?}");
+            let expected = expected(&database, GroupBy::Key, period, &calendar).await;
+            assert_eq!(report(&database, GroupBy::Key, period, &calendar).await, expected, "{url} {period:?}");
         }
-        assert!(query_plans::asked("FROM usage_years") > 5);
+        assert!(query_plans::count_matching("FROM usage_years") > 5);
     }
 }
 
@@ -255,19 +260,21 @@ async fn a_report_of_years_is_the_sum_of_its_rows() {
 async fn days_and_months_follow_a_zone_with_daylight_saving_time() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
-    let calendar = Calendar::of("Europe/Berlin").unwrap();
+    let calendar = Calendar::for_zone("Europe/Berlin").unwrap();
     for url in both(dir.path(), &server, "summer").await {
         let database = Database::open(&url).await.unwrap();
         let mut random = Random(13);
         let mut calls = calls(800, &calendar, &mut random);
         for (call, _) in &mut calls {
-            (call.counted, call.started_wall_us) = (Counted::default(), MIDNIGHT + random.below(500 * 96) * QUARTER_US);
+            (call.counted, call.started_wall_us) =
+                (CountedQuotas::default(), MIDNIGHT + random.below(500 * 96) * QUARTER_US);
         }
         write(&database, &calls).await;
-        for (place, by) in [By::Month, By::Day].into_iter().enumerate() {
+        for (place, by) in [GroupBy::Month, GroupBy::Day].into_iter().enumerate() {
             let expected = expected(&database, by, Period::default(), &calendar).await;
-            let several = [By::Month, By::Day];
-            let folded = folded(&database, &several, place, &Only::default(), Period::default(), &calendar).await;
+            let several = [GroupBy::Month, GroupBy::Day];
+            let folded =
+                folded(&database, &several, place, &ReportFilter::default(), Period::default(), &calendar).await;
             assert_eq!(folded, expected, "{url} {by:?}");
         }
     }
@@ -293,10 +300,10 @@ async fn totals_include_rows_that_predate_them_and_rows_from_older_builds() {
              WHERE request_id = $1 ON CONFLICT (request_id) DO NOTHING"
         );
         for _ in 0..2 {
-            database.run(sql_of(older.clone()).bind(calls[0].0.call.to_string().as_str())).await.unwrap();
+            database.run(dynamic_sql(older.clone()).bind(calls[0].0.call.to_string().as_str())).await.unwrap();
         }
         write(&database, &calls[200..]).await;
-        for by in By::ALL {
+        for by in GroupBy::ALL {
             let expected = expected(&database, by, Period::default(), &calendar).await;
             assert_eq!(expected.values().map(|sum| sum.calls).sum::<u64>(), 301);
             assert_eq!(report(&database, by, Period::default(), &calendar).await, expected, "{url} {by:?}");
@@ -329,7 +336,7 @@ async fn an_untagged_request_uses_its_keys_tag() {
         }
         change.commit().await.unwrap();
         write(&database, &calls).await;
-        let sums = report(&database, By::Tag, Period::default(), &Calendar::utc()).await;
+        let sums = report(&database, GroupBy::Tag, Period::default(), &Calendar::utc()).await;
         let sums: Vec<_> = sums.into_iter().map(|(tag, sum)| (tag, sum.calls)).collect();
         assert_eq!(sums, [(String::new(), 1_200), ("of key".to_owned(), 1_200), ("own".to_owned(), 600)], "{url}");
     }
@@ -356,9 +363,10 @@ async fn rows_with_precomputed_totals_also_count_once() {
     write(&database, &calls[..300]).await;
     write(&database, &calls[200..500]).await;
     write(&database, &calls[500..]).await;
-    let summed = database.first(sql("SELECT count(*) AS n FROM usage_entries WHERE summed = 1")).await.unwrap();
-    assert_eq!(summed.unwrap().whole("n").unwrap(), 400);
-    for by in By::ALL {
+    let summed =
+        database.fetch_optional(sql("SELECT count(*) AS n FROM usage_entries WHERE summed = 1")).await.unwrap();
+    assert_eq!(summed.unwrap().unsigned("n").unwrap(), 400);
+    for by in GroupBy::ALL {
         let sums = report(&database, by, Period::default(), &calendar).await;
         let mut expected = expected(&database, by, Period::default(), &calendar).await;
         for (of, sum) in &mut expected {
@@ -388,7 +396,7 @@ async fn totals_outlive_their_rows_until_their_own_retention_ends() {
         write(&database, &[day(90), day(80), day(1)]).await;
         let all = async |from_us| {
             let period = Period { from: Bound::at(from_us), ..Period::default() };
-            let sums = usage_sums(&database, By::Model, period, &calendar).await;
+            let sums = usage_sums(&database, GroupBy::Model, period, &calendar).await;
             sums.map(|sums| sums.iter().map(|sum| sum.charged_tokens).sum::<u64>())
         };
         let eighty = now - 80 * DAY_US;
@@ -400,7 +408,7 @@ async fn totals_outlive_their_rows_until_their_own_retention_ends() {
         assert_eq!(all(eighty + QUARTER_US + 5).await.unwrap(), 1);
         retention::remove_sums(&database, eighty + 5).await.unwrap();
         assert_eq!(all(0).await.unwrap(), 81);
-        assert_eq!(report(&database, By::Day, Period::default(), &calendar).await.len(), 2);
+        assert_eq!(report(&database, GroupBy::Day, Period::default(), &calendar).await.len(), 2);
     }
 }
 
@@ -426,6 +434,6 @@ async fn nodes_writing_the_same_totals_concurrently_do_not_deadlock() {
         node.await.unwrap();
     }
     let database = Database::open(&url).await.unwrap();
-    let sums = usage_sums(&database, By::Key, Period::default(), &calendar).await.unwrap();
+    let sums = usage_sums(&database, GroupBy::Key, Period::default(), &calendar).await.unwrap();
     assert_eq!(sums.iter().map(|sum| sum.calls).sum::<u64>(), 4_000);
 }

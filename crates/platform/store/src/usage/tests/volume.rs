@@ -5,7 +5,7 @@
 //! totals.
 
 use super::*;
-use crate::db::sql::{sql, sql_of};
+use crate::db::sql::{dynamic_sql, sql};
 use gateway_config::calendar::Calendar;
 use support::PostgresServer;
 use tokio::time::Instant;
@@ -82,7 +82,7 @@ async fn month(name: &str, url: &str) {
     let database = Database::open_with(url, crate::db::Schema::previous()).await.unwrap();
     sums::forget(&database).await;
     let began = Instant::now();
-    database.run(sql_of(fill(rows, database.is_server()))).await.unwrap();
+    database.run(dynamic_sql(fill(rows, database.is_server()))).await.unwrap();
     say(&format!("{rows} rows made"), began.elapsed());
     let price = async |database: &Database| {
         let mut calls = sums::calls(WRITTEN.min(rows), &calendar, &mut sums::Random(2));
@@ -105,8 +105,8 @@ async fn month(name: &str, url: &str) {
     let period = Period { from: Bound::at(BEGIN), to: Bound::at(BEGIN + MONTH_US) };
     let inside = "SELECT count(*) AS calls FROM usage_entries WHERE started_at >= $1 AND started_at < $2";
     let inside = sql(inside).bind(period.from.wall_us).bind(period.to.wall_us);
-    let calls = database.first(inside).await.unwrap().unwrap().whole("calls").unwrap();
-    for by in By::ALL {
+    let calls = database.fetch_optional(inside).await.unwrap().unwrap().unsigned("calls").unwrap();
+    for by in GroupBy::ALL {
         let began = Instant::now();
         let sums = usage_sums(&database, by, period, &calendar).await.unwrap();
         let took = began.elapsed();

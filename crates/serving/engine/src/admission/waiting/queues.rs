@@ -26,10 +26,11 @@ pub struct WaitingKey {
 
 impl SharedAdmission {
     /// Returns the number of requests queued on this node for each priority.
-    pub fn waiting(&self) -> Vec<u64> {
+    pub fn queued_by_priority(&self) -> Vec<u64> {
         let state = self.lock();
         let mut waiting = Vec::new();
-        for (&(_, priority), &depth) in state.depths.iter().filter(|((_, priority), _)| *priority != Priority::GAPS.0) {
+        for (&(_, priority), &depth) in state.depths.iter().filter(|((_, priority), _)| *priority != Priority::BATCH.0)
+        {
             let index = usize::from(priority);
             if waiting.len() <= index {
                 waiting.resize(index + 1, 0);
@@ -40,21 +41,21 @@ impl SharedAdmission {
     }
 
     /// Returns the number of requests queued on this node for one pool.
-    pub fn waiting_at(&self, pool: PoolId) -> u64 {
+    pub fn queued_for_pool(&self, pool: PoolId) -> u64 {
         let state = self.lock();
-        state.depths.range((pool, 0)..(pool, Priority::GAPS.0)).map(|(_, &depth)| depth as u64).sum()
+        state.depths.range((pool, 0)..(pool, Priority::BATCH.0)).map(|(_, &depth)| depth as u64).sum()
     }
 
     /// Returns this node's queue for each pool, longest first.
     pub fn queues(&self) -> Vec<Queue> {
         let queue =
             |(pool, (), requests, longest_us)| Queue { pool, requests, longest: Duration::from_micros(longest_us) };
-        self.by_pool_and(|_| ()).map(queue).collect()
+        self.group_queued(|_| ()).map(queue).collect()
     }
 
     /// Returns the requests queued on this node, grouped by pool and API key. The largest group comes first.
     pub(in crate::admission) fn waiting_keys(&self) -> Vec<WaitingKey> {
-        let groups = self.by_pool_and(|caller| caller.map(|key| key.id));
+        let groups = self.group_queued(|caller| caller.map(|key| key.id));
         groups
             .filter_map(|(pool, key, requests, longest_us)| Some(WaitingKey { pool, key: key?, requests, longest_us }))
             .collect()
@@ -63,13 +64,13 @@ impl SharedAdmission {
     /// Groups the queued requests by pool and by the result of `of`, largest group first.
     ///
     /// Each item contains the pool, the grouping value, the number of requests and the longest wait.
-    fn by_pool_and<T: Ord>(&self, of: impl Fn(Option<Scope>) -> T) -> impl Iterator<Item = (Arc<str>, T, u64, u64)> {
+    fn group_queued<T: Ord>(&self, of: impl Fn(Option<Scope>) -> T) -> impl Iterator<Item = (Arc<str>, T, u64, u64)> {
         let state = self.lock();
         let now_us = clock::boot_us();
         let waiters: Vec<_> = state
             .waiters
             .values()
-            .filter(|one| one.at.1 != Priority::GAPS.0)
+            .filter(|one| one.at.1 != Priority::BATCH.0)
             .map(|one| (one.at.0, one.caller, one.since_us))
             .collect();
         let is_waited_for = |id: PoolId| state.depths.range((id, 0)..=(id, u8::MAX)).next().is_some();

@@ -2,7 +2,7 @@
 
 use super::{AdmissionState, SharedAdmission};
 use crate::admission::clock_now;
-use ledger::time::Boot;
+use ledger::time::BootTime;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(crate) struct Batch<'a>(&'a SharedAdmission);
 
 impl Drop for Batch<'_> {
     fn drop(&mut self) {
-        self.0.with(|state| state.open_batches -= 1);
+        self.0.with_state(|state| state.open_batches -= 1);
     }
 }
 
@@ -37,9 +37,9 @@ impl SharedAdmission {
         }
     }
 
-    fn urgent_due(&self, now: Boot) -> Option<Boot> {
+    fn urgent_due(&self, now: BootTime) -> Option<BootTime> {
         let state = self.lock();
-        state.holder.due(now).filter(|_| state.holder.is_urgent())
+        state.holder.next_message_due(now).filter(|_| state.holder.is_urgent())
     }
 
     /// Sends the urgent messages that had to keep their spacing from the previous one.

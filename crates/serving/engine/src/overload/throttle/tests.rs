@@ -138,7 +138,7 @@ fn exempt_requests_cannot_stop_all_others() {
     let mut throttle = paused();
     let mut waiting = enqueue(&mut throttle, 5, 100);
     assert!(throttle.start_rounds());
-    (0..30).for_each(|_| throttle.note_exempt());
+    (0..30).for_each(|_| throttle.record_exempt());
     throttle.end_round(20_000);
     assert_eq!(count(&mut waiting, Verdict::Start), 30);
 }

@@ -3,8 +3,8 @@
 //!
 //! Source: botocore 1.45, `ApplyGuardrail` in `data/bedrock-runtime/2023-09-30/service-2.json`.
 
-use super::chunking::{answers, blocking, packed};
-use super::{Failure, Line, Match, Verdict};
+use super::chunking::{block_verdicts, pack, run_concurrently};
+use super::{Failure, Match, ServiceClient, Verdict};
 use futures_util::FutureExt;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The maximum number of characters in one request. The actual limit is an account quota, in units of 1,000 characters.
-const MOST: usize = 25_000;
+const REQUEST_CHARS_MAX: usize = 25_000;
 
 #[derive(Deserialize)]
-struct Said {
+struct BedrockResponse {
     action: Action,
     assessments: Vec<Value>,
 }
@@ -27,43 +27,45 @@ enum Action {
     GuardrailIntervened,
 }
 
-pub(super) async fn ask(line: Line<'_>, texts: &[&str], is_answer: bool) -> Result<Vec<Verdict>, Failure> {
+pub(super) async fn check(line: ServiceClient<'_>, texts: &[&str], is_answer: bool) -> Result<Vec<Verdict>, Failure> {
     let [guardrail, version] = [&line.service.guardrail, &line.service.guardrail_version];
     let guardrail = utf8_percent_encode(guardrail, NON_ALPHANUMERIC).to_string().replace("%2D", "-");
     let path = &format!("/guardrail/{guardrail}/version/{version}/apply");
-    let pieces = packed(texts, MOST);
+    let pieces = pack(texts, REQUEST_CHARS_MAX);
     let source = if is_answer { "OUTPUT" } else { "INPUT" };
     let questions =
         pieces.iter().map(|piece| json!({ "source": source, "content": [{ "text": { "text": piece.text } }] }));
-    let asked = questions.map(|question| async move { line.post::<Said>(path, &question).await }.boxed());
-    let said = answers(asked.collect()).await?;
+    let asked = questions.map(|question| async move { line.post::<BedrockResponse>(path, &question).await }.boxed());
+    let said = run_concurrently(asked.collect()).await?;
     let mut masked = BTreeMap::new();
     let mut blocked = Vec::new();
     for (piece, said) in pieces.iter().zip(&said).filter(|(_, said)| said.action == Action::GuardrailIntervened) {
-        let own: Vec<_> = said.assessments.iter().flat_map(masks).collect();
+        let own: Vec<_> = said.assessments.iter().flat_map(masked_values).collect();
         // A masked value that does not occur in any text cannot be redacted, so the text is blocked instead.
         let is_shown = |(value, _): &(&str, _)| !value.is_empty() && texts.iter().any(|text| text.contains(value));
-        if own.is_empty() || !own.iter().all(is_shown) || said.assessments.iter().any(blocks) {
+        if own.is_empty() || !own.iter().all(is_shown) || said.assessments.iter().any(is_blocked) {
             blocked.push(piece.first);
         } else {
             masked.extend(own);
         }
     }
-    let verdicts = blocking(texts.len(), blocked.into_iter()).into_iter().zip(texts);
-    Ok(verdicts.map(|(verdict, text)| if verdict == Verdict::Clean { found(text, &masked) } else { verdict }).collect())
+    let verdicts = block_verdicts(texts.len(), blocked.into_iter()).into_iter().zip(texts);
+    Ok(verdicts
+        .map(|(verdict, text)| if verdict == Verdict::Clean { locate_masked(text, &masked) } else { verdict })
+        .collect())
 }
 
 /// Returns whether any policy in an assessment blocks the content, including policy types that are added later.
-fn blocks(assessment: &Value) -> bool {
+fn is_blocked(assessment: &Value) -> bool {
     match assessment {
-        Value::Object(members) => assessment["action"] == "BLOCKED" || members.values().any(blocks),
-        Value::Array(all) => all.iter().any(blocks),
+        Value::Object(members) => assessment["action"] == "BLOCKED" || members.values().any(is_blocked),
+        Value::Array(all) => all.iter().any(is_blocked),
         _ => false,
     }
 }
 
 /// Returns the values that an assessment masks, each with its entity type.
-fn masks(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
+fn masked_values(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
     let lists = ["piiEntities", "regexes"].map(|list| assessment["sensitiveInformationPolicy"][list].as_array());
     let is_kind = |kind: &&str| {
         (1..=64).contains(&kind.len()) && kind.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')
@@ -76,7 +78,7 @@ fn masks(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
 
 /// Locates the masked values in a text, because Bedrock reports values without positions. Matches whole words if there
 /// are any, and otherwise every occurrence.
-fn found(text: &str, masked: &BTreeMap<&str, &str>) -> Verdict {
+fn locate_masked(text: &str, masked: &BTreeMap<&str, &str>) -> Verdict {
     let mut matches = Vec::new();
     for (value, kind) in masked {
         let is_letter = |letter: char| letter.is_ascii_alphanumeric();

@@ -6,12 +6,12 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 
 /// The overlap in bytes between consecutive chunks of a text, so that no phrase is split.
-const SHARED: usize = 400;
+const OVERLAP_BYTES: usize = 400;
 /// The maximum number of concurrent guardrail calls for one request.
-const AT_ONCE: usize = 8;
+const CONCURRENCY_MAX: usize = 8;
 
 /// The text of one guardrail call.
-pub(super) struct Piece {
+pub(super) struct TextChunk {
     /// The index of the first text in this chunk.
     pub(super) first: usize,
     pub(super) text: String,
@@ -19,25 +19,25 @@ pub(super) struct Piece {
 
 /// Splits a text into overlapping parts of at most `most` bytes. Each part then also has at most `most` characters,
 /// however a service counts them.
-pub(super) fn parts(text: &str, most: usize) -> Vec<&str> {
+pub(super) fn split_overlapping(text: &str, most: usize) -> Vec<&str> {
     let mut all = Vec::new();
     let mut rest = text;
     while rest.len() > most {
         all.push(&rest[..rest.floor_char_boundary(most)]);
-        rest = &rest[rest.floor_char_boundary(most - SHARED)..];
+        rest = &rest[rest.floor_char_boundary(most - OVERLAP_BYTES)..];
     }
     all.push(rest);
     all
 }
 
 /// Packs all texts into chunks of at most `most` bytes, separated by blank lines.
-pub(super) fn packed(texts: &[&str], most: usize) -> Vec<Piece> {
-    let mut all: Vec<Piece> = Vec::new();
+pub(super) fn pack(texts: &[&str], most: usize) -> Vec<TextChunk> {
+    let mut all: Vec<TextChunk> = Vec::new();
     for (number, text) in texts.iter().enumerate() {
-        for part in parts(text, most) {
+        for part in split_overlapping(text, most) {
             match all.last_mut().filter(|last| last.text.len() + 2 + part.len() <= most) {
                 Some(last) => last.text.extend(["\n\n", part]),
-                None => all.push(Piece { first: number, text: part.to_owned() }),
+                None => all.push(TextChunk { first: number, text: part.to_owned() }),
             }
         }
     }
@@ -45,12 +45,12 @@ pub(super) fn packed(texts: &[&str], most: usize) -> Vec<Piece> {
 }
 
 /// Runs the calls with bounded concurrency and returns their results in order.
-pub(super) async fn answers<T>(asked: Vec<BoxFuture<'_, Result<T, Failure>>>) -> Result<Vec<T>, Failure> {
-    futures_util::stream::iter(asked).buffered(AT_ONCE).try_collect().await
+pub(super) async fn run_concurrently<T>(asked: Vec<BoxFuture<'_, Result<T, Failure>>>) -> Result<Vec<T>, Failure> {
+    futures_util::stream::iter(asked).buffered(CONCURRENCY_MAX).try_collect().await
 }
 
 /// Returns a verdict for each of `texts` texts: blocked for the indexes in `blocked`, and clean otherwise.
-pub(super) fn blocking(texts: usize, blocked: impl Iterator<Item = usize>) -> Vec<Verdict> {
+pub(super) fn block_verdicts(texts: usize, blocked: impl Iterator<Item = usize>) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Clean; texts];
     blocked.for_each(|at| verdicts[at] = Verdict::Blocked);
     verdicts

@@ -4,14 +4,14 @@
 //! `litellm/types/proxy/guardrails/guardrail_hooks/generic_guardrail_api.py`. All fields are sent, with null for
 //! missing values.
 
-use super::{Failure, Line, Source, Verdict};
+use super::{Failure, ServiceClient, Source, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 const PATH: &str = "/beta/litellm_basic_guardrail_api";
 
 #[derive(Serialize)]
-struct Question<'a> {
+struct GuardrailRequest<'a> {
     input_type: &'static str,
     litellm_call_id: String,
     litellm_trace_id: Option<&'a str>,
@@ -20,13 +20,13 @@ struct Question<'a> {
     tools: Option<&'a [Value]>,
     tool_calls: Option<&'a [Value]>,
     structured_messages: Option<&'a [Value]>,
-    request_data: Whose,
+    request_data: CallerMetadata,
     additional_provider_specific_params: Map<String, Value>,
 }
 
 /// The caller's identity. Fields without a value are omitted.
 #[derive(Default, Serialize)]
-struct Whose {
+struct CallerMetadata {
     /// The API key's ID, which reveals no more than LiteLLM's key hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     user_api_key_hash: Option<String>,
@@ -38,8 +38,8 @@ struct Whose {
     user_api_key_team_id: Option<String>,
 }
 
-impl Whose {
-    fn of(source: Source<'_>) -> Self {
+impl CallerMetadata {
+    fn from_source(source: Source<'_>) -> Self {
         let caller = source.caller;
         Self {
             user_api_key_hash: Some(hex::encode(caller.key_id)),
@@ -52,7 +52,7 @@ impl Whose {
 
 /// The guardrail's response. Its reason field is ignored, because it can repeat the screened text.
 #[derive(Deserialize)]
-struct Said {
+struct GuardrailResponse {
     action: Action,
     texts: Option<Vec<String>>,
 }
@@ -65,8 +65,12 @@ enum Action {
     GuardrailIntervened,
 }
 
-pub(super) async fn ask(line: Line<'_>, texts: &[&str], source: Source<'_>) -> Result<Vec<Verdict>, Failure> {
-    let question = Question {
+pub(super) async fn check(
+    line: ServiceClient<'_>,
+    texts: &[&str],
+    source: Source<'_>,
+) -> Result<Vec<Verdict>, Failure> {
+    let question = GuardrailRequest {
         input_type: if source.is_answer { "response" } else { "request" },
         litellm_call_id: source.request.to_string(),
         litellm_trace_id: None,
@@ -75,10 +79,14 @@ pub(super) async fn ask(line: Line<'_>, texts: &[&str], source: Source<'_>) -> R
         tools: None,
         tool_calls: None,
         structured_messages: None,
-        request_data: if line.service.send_identity { Whose::of(source) } else { Whose::default() },
+        request_data: if line.service.send_identity {
+            CallerMetadata::from_source(source)
+        } else {
+            CallerMetadata::default()
+        },
         additional_provider_specific_params: Map::new(),
     };
-    let said: Said = line.post(PATH, &question).await?;
+    let said: GuardrailResponse = line.post(PATH, &question).await?;
     Ok(match said.action {
         Action::Blocked => {
             let others = texts.iter().skip(1).map(|_| Verdict::Clean);
@@ -88,11 +96,11 @@ pub(super) async fn ask(line: Line<'_>, texts: &[&str], source: Source<'_>) -> R
         Action::None | Action::GuardrailIntervened => match said.texts.filter(|said| !said.is_empty()) {
             None => vec![Verdict::Clean; texts.len()],
             // A list of the wrong length is rejected later, in the same way for all services.
-            Some(said) => said.into_iter().enumerate().map(|(at, said)| changed(texts.get(at), said)).collect(),
+            Some(said) => said.into_iter().enumerate().map(|(at, said)| rewrite_verdict(texts.get(at), said)).collect(),
         },
     })
 }
 
-fn changed(text: Option<&&str>, said: String) -> Verdict {
+fn rewrite_verdict(text: Option<&&str>, said: String) -> Verdict {
     if text.is_some_and(|&text| text == said) { Verdict::Clean } else { Verdict::Changed(said.into()) }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 /// The number of consecutive failures that opens the circuit breaker.
 const FAILURES_MAX: u32 = 5;
 /// The time for which the circuit breaker stays open.
-const REST_US: u64 = 10_000_000;
+const COOLDOWN_US: u64 = 10_000_000;
 
 /// The health state of one service.
 #[derive(Debug, Default)]
@@ -29,14 +29,14 @@ struct State {
 
 /// A permit to call a service once. Dropping it without an outcome does not affect the service's health.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct CallPermit {
     health: Arc<Health>,
     is_trial: bool,
 }
 
-impl Turn {
+impl CallPermit {
     /// Acquires a permit. Returns `None` while the circuit breaker is open.
-    pub(super) fn take(health: &Arc<Health>, now_us: u64) -> Option<Self> {
+    pub(super) fn try_acquire(health: &Arc<Health>, now_us: u64) -> Option<Self> {
         let mut state = health.state.lock();
         let is_trial = state.failures >= FAILURES_MAX;
         if is_trial && (state.is_tried || now_us < state.rests_until_us) {
@@ -48,25 +48,25 @@ impl Turn {
 
     /// Records the outcome. Returns `true` if it is worth logging: the first failure, the failure that opens the
     /// circuit breaker, or the first success after failures.
-    pub(super) fn end(self, is_ok: bool, now_us: u64) -> bool {
+    pub(super) fn record_outcome(self, is_ok: bool, now_us: u64) -> bool {
         let mut state = self.health.state.lock();
         if is_ok {
             state.has_refused = false;
             return std::mem::take(&mut state.failures) > 0;
         }
         state.failures = state.failures.saturating_add(1);
-        state.rests_until_us = now_us + REST_US;
+        state.rests_until_us = now_us + COOLDOWN_US;
         state.failures == 1 || state.failures == FAILURES_MAX
     }
 
     /// Records that the service rejected these particular texts, which does not affect its health. Returns `true` for
     /// the first such rejection since the last verdict.
-    pub(super) fn refuse(self) -> bool {
+    pub(super) fn record_rejection(self) -> bool {
         !std::mem::replace(&mut self.health.state.lock().has_refused, true)
     }
 }
 
-impl Drop for Turn {
+impl Drop for CallPermit {
     fn drop(&mut self) {
         if self.is_trial {
             self.health.state.lock().is_tried = false;
@@ -81,17 +81,20 @@ mod tests {
     #[test]
     fn a_service_is_skipped_after_five_failures_and_then_probed_once() {
         let health = Arc::new(Health::default());
-        let fail = |now_us| Turn::take(&health, now_us).map(|turn| turn.end(false, now_us));
+        let fail = |now_us| CallPermit::try_acquire(&health, now_us).map(|turn| turn.record_outcome(false, now_us));
         assert_eq!([0; 4].map(fail), [Some(true), Some(false), Some(false), Some(false)]);
-        assert!(Turn::take(&health, 0).unwrap().end(true, 0), "those were not in a row with the next");
+        assert!(
+            CallPermit::try_acquire(&health, 0).unwrap().record_outcome(true, 0),
+            "those were not in a row with the next"
+        );
         assert_eq!([0, 0, 0, 0, 5].map(fail), [Some(true), Some(false), Some(false), Some(false), Some(true)]);
-        assert!(Turn::take(&health, 4 + REST_US).is_none());
-        let trial = Turn::take(&health, 5 + REST_US).unwrap();
-        assert!(Turn::take(&health, 5 + REST_US).is_none(), "one is enough");
+        assert!(CallPermit::try_acquire(&health, 4 + COOLDOWN_US).is_none());
+        let trial = CallPermit::try_acquire(&health, 5 + COOLDOWN_US).unwrap();
+        assert!(CallPermit::try_acquire(&health, 5 + COOLDOWN_US).is_none(), "one is enough");
         drop(trial);
-        assert_eq!(fail(5 + REST_US), Some(false), "nobody waited for the other trial's end");
-        assert!(Turn::take(&health, 4 + 2 * REST_US).is_none());
-        assert!(Turn::take(&health, 5 + 2 * REST_US).unwrap().end(true, 0));
-        assert!(Turn::take(&health, 0).is_some() && Turn::take(&health, 0).is_some());
+        assert_eq!(fail(5 + COOLDOWN_US), Some(false), "nobody waited for the other trial's end");
+        assert!(CallPermit::try_acquire(&health, 4 + 2 * COOLDOWN_US).is_none());
+        assert!(CallPermit::try_acquire(&health, 5 + 2 * COOLDOWN_US).unwrap().record_outcome(true, 0));
+        assert!(CallPermit::try_acquire(&health, 0).is_some() && CallPermit::try_acquire(&health, 0).is_some());
     }
 }

@@ -20,12 +20,12 @@ pub use name_finder::NamesModel;
 use crate::cloud::CloudIdentity;
 use crate::upstream::Client;
 use base::clock::boot_us;
-use firewall::rules::{Finds, Service};
+use firewall::rules::{Detector, Service};
 use gateway_config::{Auth, CloudVariables};
-use health::{Health, Turn};
+use health::{CallPermit, Health};
 use parking_lot::Mutex;
 use reqwest::{Method, Url};
-use service_client::Line;
+use service_client::ServiceClient;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::fmt;
@@ -34,13 +34,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::identity::Caller;
 use store::usage::RequestId;
-use verdict_cache::Kept;
+use verdict_cache::VerdictCache;
 
 /// The maximum number of services whose health is tracked.
 const SERVICES_MAX: usize = 1_000;
 /// The maximum time that `tokligence-names` can take to describe its model. A new TLS connection and the request take
 /// three round trips, 1.2 s at 400 ms.
-const ABOUT_WITHIN: Duration = Duration::from_secs(2);
+const MODEL_INFO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An external guardrail service and the API that it uses.
 #[derive(Clone, Copy, Debug)]
@@ -101,7 +101,7 @@ pub struct Match {
 
 /// An error for a service that failed or timed out. The rule's mode decides whether the texts can still pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NoAnswer;
+pub(crate) struct GuardrailUnavailable;
 
 /// The reason that a service returned no verdict. It never contains content from the service's response.
 #[derive(Debug)]
@@ -113,7 +113,7 @@ enum Failure {
 }
 
 impl Failure {
-    fn is_of_texts(&self) -> bool {
+    fn is_input_error(&self) -> bool {
         matches!(self, Self::Status(400 | 413 | 422))
     }
 }
@@ -141,15 +141,15 @@ impl fmt::Debug for Verdict {
 
 impl<'a> Filter<'a> {
     /// Returns the external service that a rule uses, if any.
-    pub(crate) fn of(finds: &'a Finds) -> Option<Self> {
+    pub(crate) fn for_rule(finds: &'a Detector) -> Option<Self> {
         match finds {
-            Finds::Guardrail(service) => Some(Self::Guardrail(service)),
-            Finds::Presidio(service) => Some(Self::Presidio(service)),
-            Finds::Names(service) => Some(Self::Names(service)),
-            Finds::PromptShields(service) => Some(Self::PromptShields(service)),
-            Finds::BedrockGuardrail(service) => Some(Self::Bedrock(service)),
-            Finds::OpenaiModeration(service) => Some(Self::Moderation(service)),
-            Finds::BuiltIn | Finds::Pattern { .. } | Finds::Words { .. } => None,
+            Detector::Guardrail(service) => Some(Self::Guardrail(service)),
+            Detector::Presidio(service) => Some(Self::Presidio(service)),
+            Detector::Names(service) => Some(Self::Names(service)),
+            Detector::PromptShields(service) => Some(Self::PromptShields(service)),
+            Detector::BedrockGuardrail(service) => Some(Self::Bedrock(service)),
+            Detector::OpenaiModeration(service) => Some(Self::Moderation(service)),
+            Detector::BuiltIn | Detector::Pattern { .. } | Detector::Words { .. } => None,
         }
     }
 
@@ -192,7 +192,7 @@ pub struct Services {
     /// The health of each service, keyed by its settings. A rule whose timeout is too short therefore cannot disable
     /// the service for other rules.
     health: Mutex<HashMap<String, Arc<Health>>>,
-    kept: Mutex<Kept>,
+    kept: Mutex<VerdictCache>,
     variables: CloudVariables,
     /// This machine's cloud identities for guardrails without an API key, keyed by scope for Azure and by region for
     /// AWS.
@@ -207,16 +207,19 @@ impl Services {
 
     /// Returns the model information from `tokligence-names`, or `None` if it does not respond.
     pub async fn names_model(&self, service: &Service) -> Option<NamesModel> {
-        let asked =
-            Line::new(&self.client, Filter::Names(service), None).send(Method::GET, "/about", bytes::Bytes::new());
-        tokio::time::timeout(ABOUT_WITHIN, asked).await.ok()?.ok()
+        let asked = ServiceClient::new(&self.client, Filter::Names(service), None).send(
+            Method::GET,
+            "/about",
+            bytes::Bytes::new(),
+        );
+        tokio::time::timeout(MODEL_INFO_TIMEOUT, asked).await.ok()?.ok()
     }
 
     /// Returns the matches that `tokligence-names` finds in a test text, or `None` if it does not check the whole text
     /// in time.
-    pub async fn names_in(&self, service: &Service, text: &str) -> Option<Arc<[Match]>> {
+    pub async fn find_names(&self, service: &Service, text: &str) -> Option<Arc<[Match]>> {
         let texts = [Text { text, member: "" }];
-        let asked = name_finder::ask(Line::new(&self.client, Filter::Names(service), None), &texts);
+        let asked = name_finder::check(ServiceClient::new(&self.client, Filter::Names(service), None), &texts);
         match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await.ok()?.ok()?.pop()? {
             Verdict::Clean => Some(Arc::default()),
             Verdict::Found(found) => Some(found),
@@ -230,12 +233,12 @@ impl Services {
     /// # Errors
     ///
     /// Returns an error if any text has no verdict.
-    pub(crate) async fn ask(
+    pub(crate) async fn check(
         &self,
         filter: Filter<'_>,
         texts: &[Text<'_>],
         source: Source<'_>,
-    ) -> Result<Vec<Verdict>, NoAnswer> {
+    ) -> Result<Vec<Verdict>, GuardrailUnavailable> {
         let hash = filter.hash(source);
         let hash = |Text { text, member }: &Text<'_>| {
             let member = if matches!(filter, Filter::Names(_)) { member } else { "" };
@@ -270,7 +273,7 @@ impl Services {
                 verdicts[at] = Some(verdict);
             }
         }
-        verdicts.into_iter().collect::<Option<_>>().ok_or(NoAnswer)
+        verdicts.into_iter().collect::<Option<_>>().ok_or(GuardrailUnavailable)
     }
 
     /// Calls the service, unless its circuit breaker is open.
@@ -279,21 +282,21 @@ impl Services {
         filter: Filter<'_>,
         placed: &[Text<'_>],
         source: Source<'_>,
-    ) -> Result<Vec<Verdict>, NoAnswer> {
+    ) -> Result<Vec<Verdict>, GuardrailUnavailable> {
         let service = filter.service();
         let texts = &placed.iter().map(|one| one.text).collect::<Vec<_>>();
-        let health = self.health_of(service);
-        let turn = Turn::take(&health, boot_us()).ok_or(NoAnswer)?;
+        let health = self.service_health(service);
+        let turn = CallPermit::try_acquire(&health, boot_us()).ok_or(GuardrailUnavailable)?;
         let identity = self.identity(filter);
-        let line = Line::new(&self.client, filter, identity.as_deref());
+        let line = ServiceClient::new(&self.client, filter, identity.as_deref());
         let asked = async {
             match filter {
-                Filter::Guardrail(_) => guardrail::ask(line, texts, source).await,
-                Filter::Presidio(_) => presidio::ask(line, &health, texts).await,
-                Filter::Names(_) => name_finder::ask(line, placed).await,
-                Filter::PromptShields(_) => prompt_shields::ask(line, texts).await,
-                Filter::Bedrock(_) => bedrock::ask(line, texts, source.is_answer).await,
-                Filter::Moderation(_) => moderation::ask(line, texts).await,
+                Filter::Guardrail(_) => guardrail::check(line, texts, source).await,
+                Filter::Presidio(_) => presidio::check(line, &health, texts).await,
+                Filter::Names(_) => name_finder::check(line, placed).await,
+                Filter::PromptShields(_) => prompt_shields::check(line, texts).await,
+                Filter::Bedrock(_) => bedrock::check(line, texts, source.is_answer).await,
+                Filter::Moderation(_) => moderation::check(line, texts).await,
             }
         };
         let said = match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await {
@@ -307,18 +310,22 @@ impl Services {
             || Url::parse(&service.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
         match said {
             Ok(said) => {
-                if turn.end(true, boot_us()) {
+                if turn.record_outcome(true, boot_us()) {
                     tracing::info!(service = host(), "an external guardrail has recovered");
                 }
                 Ok(said)
             }
             Err(failure) => {
                 // A service that rejects this request's texts may still accept others.
-                let is_news = if failure.is_of_texts() { turn.refuse() } else { turn.end(false, boot_us()) };
+                let is_news = if failure.is_input_error() {
+                    turn.record_rejection()
+                } else {
+                    turn.record_outcome(false, boot_us())
+                };
                 if is_news {
                     tracing::warn!(service = host(), cause = %failure, "an external guardrail is unavailable");
                 }
-                Err(NoAnswer)
+                Err(GuardrailUnavailable)
             }
         }
     }
@@ -331,11 +338,11 @@ impl Services {
             _ => return None,
         };
         let mut known = self.identities.lock();
-        let new = || self.client.identity_of_machine(auth, within, &self.variables);
+        let new = || self.client.machine_identity(auth, within, &self.variables);
         Some(known.entry(within.to_owned()).or_insert_with(new).clone())
     }
 
-    fn health_of(&self, service: &Service) -> Arc<Health> {
+    fn service_health(&self, service: &Service) -> Arc<Health> {
         let settings = serde_json::json!(service).to_string();
         let mut known = self.health.lock();
         if known.len() >= SERVICES_MAX && !known.contains_key(&settings) {

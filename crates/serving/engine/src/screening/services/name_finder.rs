@@ -3,9 +3,9 @@
 //! It uses the Presidio analyzer's API. It remembers the passages that it has already checked, so it is the one that
 //! enforces the limit on new text.
 
-use super::presidio::{self, Found};
-use super::{Failure, Line, Text, Verdict};
-use firewall::rules::{NEW_CHARACTERS_MAX, Unreadable};
+use super::presidio::{self, PresidioMatch};
+use super::{Failure, ServiceClient, Text, Verdict};
+use firewall::rules::{NEW_CHARACTERS_MAX, UnreadablePolicy};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -21,20 +21,20 @@ pub struct NamesModel {
     pub characters_per_second: u64,
 }
 
-pub(super) async fn ask(line: Line<'_>, texts: &[Text<'_>]) -> Result<Vec<Verdict>, Failure> {
+pub(super) async fn check(line: ServiceClient<'_>, texts: &[Text<'_>]) -> Result<Vec<Verdict>, Failure> {
     let service = line.service;
     let (texts, members): (Vec<&str>, Vec<&str>) = texts.iter().map(|one| (one.text, one.member)).unzip();
     let question = json!({
         "text": texts, "members": members, "entities": service.entities,
         "score_threshold": f64::from(service.score_percent_min) / 100.0,
         "new_characters_max": service.new_characters_max.unwrap_or(NEW_CHARACTERS_MAX),
-        "beyond": service.beyond.unwrap_or(Unreadable::Refuse),
+        "beyond": service.beyond.unwrap_or(UnreadablePolicy::Refuse),
     });
-    let said: Vec<Vec<Found>> = match line.post(presidio::PATH, &question).await {
+    let said: Vec<Vec<PresidioMatch>> = match line.post(presidio::PATH, &question).await {
         Err(Failure::Status(413)) => return Ok(vec![Verdict::InPart(Box::new(Verdict::Clean)); texts.len()]),
         said => said?,
     };
-    let verdict = |(at, mut found): (usize, Vec<Found>)| {
+    let verdict = |(at, mut found): (usize, Vec<PresidioMatch>)| {
         let all = found.len();
         found.retain(|one| one.entity_type != NOT_READ);
         let is_whole = found.len() == all;

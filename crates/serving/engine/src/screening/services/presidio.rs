@@ -5,7 +5,7 @@
 //! list and are called once per text.
 
 use super::health::Health;
-use super::{Failure, Line, Match, Verdict};
+use super::{Failure, Match, ServiceClient, Verdict};
 use base::clock::boot_us;
 use firewall::rules::Service;
 use futures_util::future::BoxFuture;
@@ -16,13 +16,13 @@ use std::sync::atomic::Ordering;
 
 pub(super) const PATH: &str = "/analyze";
 /// The maximum number of concurrent requests to a service that accepts one text at a time.
-const AT_ONCE: usize = 8;
+const CONCURRENCY_MAX: usize = 8;
 /// The time for which no list is sent to a service that rejected one. Lists are then tried again, because the service
 /// may have been upgraded.
-const TAKES_ONE_US: u64 = 3_600_000_000;
+const LIST_RETRY_DELAY_US: u64 = 3_600_000_000;
 
 #[derive(Serialize)]
-struct Question<'a, T> {
+struct AnalyzeRequest<'a, T> {
     text: T,
     language: &'a str,
     score_threshold: f64,
@@ -33,52 +33,52 @@ struct Question<'a, T> {
 
 /// A match as Presidio reports it. Positions are in characters, as Python counts them.
 #[derive(Deserialize)]
-pub(super) struct Found {
+pub(super) struct PresidioMatch {
     pub(super) entity_type: String,
     start: usize,
     end: usize,
     score: f64,
 }
 
-pub(super) async fn ask(line: Line<'_>, health: &Health, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+pub(super) async fn check(line: ServiceClient<'_>, health: &Health, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
     if texts.len() == 1 || boot_us() < health.takes_one_until_us.load(Ordering::Relaxed) {
-        return one_by_one(line, texts).await;
+        return check_each(line, texts).await;
     }
-    match line.post::<Vec<Vec<Found>>>(PATH, &question(line.service, texts)).await {
+    match line.post::<Vec<Vec<PresidioMatch>>>(PATH, &analyze_request(line.service, texts)).await {
         Ok(found) => {
             let found = found.into_iter().enumerate();
             found.map(|(at, found)| verdict(line.service, texts.get(at), found)).collect()
         }
         // This may be an older version, which accepts only one text per request.
         Err(Failure::Status(400 | 500)) => {
-            let said = one_by_one(line, texts).await?;
-            health.takes_one_until_us.store(boot_us() + TAKES_ONE_US, Ordering::Relaxed);
+            let said = check_each(line, texts).await?;
+            health.takes_one_until_us.store(boot_us() + LIST_RETRY_DELAY_US, Ordering::Relaxed);
             Ok(said)
         }
         Err(failure) => Err(failure),
     }
 }
 
-async fn one_by_one(line: Line<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
-    let asked: Vec<_> = texts.iter().map(|text| one(line, text)).collect();
-    futures_util::stream::iter(asked).buffered(AT_ONCE).try_collect().await
+async fn check_each(line: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+    let asked: Vec<_> = texts.iter().map(|text| check_one(line, text)).collect();
+    futures_util::stream::iter(asked).buffered(CONCURRENCY_MAX).try_collect().await
 }
 
-fn one<'a>(line: Line<'a>, text: &'a str) -> BoxFuture<'a, Result<Verdict, Failure>> {
+fn check_one<'a>(line: ServiceClient<'a>, text: &'a str) -> BoxFuture<'a, Result<Verdict, Failure>> {
     Box::pin(async move {
-        let found = line.post::<Vec<Found>>(PATH, &question(line.service, text)).await?;
+        let found = line.post::<Vec<PresidioMatch>>(PATH, &analyze_request(line.service, text)).await?;
         verdict(line.service, Some(&text), found)
     })
 }
 
-fn question<T>(service: &Service, text: T) -> Question<'_, T> {
+fn analyze_request<T>(service: &Service, text: T) -> AnalyzeRequest<'_, T> {
     let score_threshold = f64::from(service.score_percent_min) / 100.0;
-    Question { text, language: &service.language, score_threshold, entities: &service.entities }
+    AnalyzeRequest { text, language: &service.language, score_threshold, entities: &service.entities }
 }
 
 /// Builds a verdict from the matches that meet the service's entity and score filters, converting their positions to
 /// bytes.
-pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<Found>) -> Result<Verdict, Failure> {
+pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<PresidioMatch>) -> Result<Verdict, Failure> {
     let wrong =
         || Failure::Service("the service returned a match with an invalid position or no entity type".to_owned());
     let text = text.ok_or_else(wrong)?;
@@ -96,7 +96,7 @@ pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<Found>)
     }
     let place = |character: &usize| places.get(character).copied().flatten().ok_or_else(wrong);
     let mut matches = Vec::with_capacity(found.len());
-    for Found { entity_type: kind, start, end, score } in &found {
+    for PresidioMatch { entity_type: kind, start, end, score } in &found {
         let range = place(start)?..place(end)?;
         let is_kind =
             (1..=64).contains(&kind.len()) && kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');

@@ -1,7 +1,7 @@
 //! Sends authenticated HTTP requests to an external guardrail service.
 
 use super::{Failure, Filter, prompt_shields};
-use crate::cloud::{CloudIdentity, Signed, body_hash};
+use crate::cloud::{CloudIdentity, SignableRequest, body_hash};
 use crate::upstream::Client;
 use bytes::Bytes;
 use firewall::rules::Service;
@@ -13,10 +13,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The maximum size of a service's response, in bytes.
-pub(super) const ANSWER_MAX: usize = 8 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Copy)]
-pub(super) struct Line<'a> {
+pub(super) struct ServiceClient<'a> {
     client: &'a Client,
     pub(super) service: &'a Service,
     /// The name of the API key header and the prefix of its value.
@@ -25,13 +25,13 @@ pub(super) struct Line<'a> {
     identity: Option<&'a CloudIdentity>,
 }
 
-impl<'a> Line<'a> {
+impl<'a> ServiceClient<'a> {
     pub(super) fn new(client: &'a Client, filter: Filter<'a>, identity: Option<&'a CloudIdentity>) -> Self {
         let key = match filter {
             // Source: <https://docs.litellm.ai/docs/adding_provider/generic_guardrail_api>. Presidio has no
             // authentication, so a proxy in front of it gets the same header.
             Filter::Guardrail(_) | Filter::Presidio(_) | Filter::Names(_) => ("x-api-key", ""),
-            Filter::PromptShields(_) => (prompt_shields::KEY, ""),
+            Filter::PromptShields(_) => (prompt_shields::KEY_HEADER, ""),
             Filter::Bedrock(_) | Filter::Moderation(_) => ("authorization", "Bearer "),
         };
         Self { client, service: filter.service(), key, identity }
@@ -62,16 +62,16 @@ impl<'a> Line<'a> {
             (*request.headers_mut(), *request.body_mut()) = (headers.clone(), Some(body.clone().into()));
             request
         };
-        let answer = match self.client.ask(request()).await {
+        let answer = match self.client.send_side_request(request()).await {
             // A pooled connection may have just been closed. The request has no side effects, so a retry is safe.
-            Err(cause) if !cause.is_connect() => self.client.ask(request()).await,
+            Err(cause) if !cause.is_connect() => self.client.send_side_request(request()).await,
             answer => answer,
         };
         let answer = answer.map_err(|cause| failed(cause.to_string()))?;
         if !answer.status().is_success() {
             return Err(Failure::Status(answer.status().as_u16()));
         }
-        let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
+        let body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
         let body =
             body.map_err(|_| failed("the service's response was interrupted or is larger than 8 MB".to_owned()))?;
         // The serde error is discarded, because it can quote part of the response.
@@ -94,8 +94,9 @@ impl<'a> Line<'a> {
                 ))
             };
             let token = identity.token().await.ok_or_else(none)?;
-            let signed = Signed { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
-            token.proof.put(&signed, &mut headers).ok_or_else(unfit)?;
+            let signed =
+                SignableRequest { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
+            token.proof.authorize_post(&signed, &mut headers).ok_or_else(unfit)?;
             return Ok(headers);
         }
         let key = gateway_config::Secret::new(&*self.service.key).fetch().await;

@@ -15,7 +15,7 @@ const GUARDRAIL: &str = "/beta/litellm_basic_guardrail_api";
 
 /// A request that the mock guardrail received.
 #[derive(Clone, Debug)]
-struct Asked {
+struct ReceivedRequest {
     path: String,
     query: String,
     headers: HeaderMap,
@@ -24,18 +24,18 @@ struct Asked {
     question: Value,
 }
 
-type Answers = fn(&Asked) -> Response;
+type Answers = fn(&ReceivedRequest) -> Response;
 
 /// A mock guardrail server that records its requests.
 #[derive(Clone)]
 struct Server {
     url: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    asked: Arc<Mutex<Vec<ReceivedRequest>>>,
 }
 
 impl Server {
     async fn start(answer: Answers) -> Self {
-        let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
+        let asked: Arc<Mutex<Vec<ReceivedRequest>>> = Arc::default();
         let table = Router::new().fallback(note).with_state((asked.clone(), answer));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -50,13 +50,13 @@ impl Server {
     }
 
     /// Returns the requests received since the last call.
-    fn asked(&self) -> Vec<Asked> {
+    fn asked(&self) -> Vec<ReceivedRequest> {
         std::mem::take(&mut *self.asked.lock())
     }
 }
 
 async fn note(
-    State((all, answer)): State<(Arc<Mutex<Vec<Asked>>>, Answers)>,
+    State((all, answer)): State<(Arc<Mutex<Vec<ReceivedRequest>>>, Answers)>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     uri: http::Uri,
     headers: HeaderMap,
@@ -65,7 +65,7 @@ async fn note(
     let key = headers.get("x-api-key").map(|key| key.to_str().unwrap().to_owned());
     let question = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
     let query = uri.query().unwrap_or_default().to_owned();
-    let asked = Asked { path: uri.path().to_owned(), query, headers, key, connection: from.port(), question };
+    let asked = ReceivedRequest { path: uri.path().to_owned(), query, headers, key, connection: from.port(), question };
     all.lock().push(asked.clone());
     if asked.question.to_string().contains("hang") {
         std::future::pending::<()>().await;
@@ -92,14 +92,14 @@ impl Gateway {
         let (_, key) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
         let services = Services::new(
             Client::new(&gateway_config::Upstream::default(), Vec::new(), jobs::Jobs::default()).unwrap(),
-            CloudVariables::of(&variables),
+            CloudVariables::from_env(&variables),
         );
         Self { services, caller: identity.lookup(key.expose()).await.unwrap() }
     }
 
-    async fn ask(&self, filter: Filter<'_>, texts: &[&str]) -> Result<Vec<Verdict>, NoAnswer> {
+    async fn ask(&self, filter: Filter<'_>, texts: &[&str]) -> Result<Vec<Verdict>, GuardrailUnavailable> {
         let source = Source { caller: &self.caller, request: RequestId([3; 16]), is_answer: false };
-        self.services.ask(filter, &alone(texts), source).await
+        self.services.check(filter, &alone(texts), source).await
     }
 }
 
@@ -112,7 +112,7 @@ fn said(value: Value) -> Response {
 }
 
 /// A mock guardrail that blocks texts containing "bad", replaces names, and echoes the texts in its block reason.
-fn guardrail(asked: &Asked) -> Response {
+fn guardrail(asked: &ReceivedRequest) -> Response {
     let texts: Vec<&str> = asked.question["texts"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
     if texts.iter().any(|text| text.contains("bad")) {
         return said(json!({ "action": "BLOCKED", "blocked_reason": texts.concat() }));
@@ -136,7 +136,7 @@ async fn a_litellm_filter_is_called_in_litellm_format_and_once_per_text() {
         Ok(vec![Verdict::Clean, Verdict::Clean, changed.clone()])
     );
     let first = server.asked();
-    let [Asked { path, key: None, question, .. }] = &first[..] else { panic!("{first:?}") };
+    let [ReceivedRequest { path, key: None, question, .. }] = &first[..] else { panic!("{first:?}") };
     assert_eq!(path, GUARDRAIL);
     let expected = json!({
         "input_type": "request", "litellm_call_id": format!("req_{}", "03".repeat(16)), "litellm_trace_id": null,
@@ -186,7 +186,7 @@ async fn a_malformed_filter_response_gives_no_verdict() {
         ("an unknown action", |_| said(json!({ "action": "MAYBE" }))),
         ("another number of texts", |_| said(json!({ "action": "NONE", "texts": ["a", "b"] }))),
         ("more than 8 MB", |_| {
-            said(json!({ "action": "NONE", "blocked_reason": "x".repeat(service_client::ANSWER_MAX) }))
+            said(json!({ "action": "NONE", "blocked_reason": "x".repeat(service_client::RESPONSE_BYTES_MAX) }))
         }),
         ("a page", |_| "<html>".into_response()),
         ("texts that it does not take", |_| StatusCode::UNPROCESSABLE_ENTITY.into_response()),
@@ -195,7 +195,7 @@ async fn a_malformed_filter_response_gives_no_verdict() {
         let server = Server::start(answer).await;
         let gateway = Gateway::new().await;
         let service = server.service();
-        assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(NoAnswer), "{what}");
+        assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(GuardrailUnavailable), "{what}");
         let asked = server.asked();
         assert!(asked.iter().all(|asked| asked.path == GUARDRAIL), "{what}: {asked:?}");
     }
@@ -206,7 +206,7 @@ async fn the_deadline_covers_the_whole_check() {
     let server = Server::start(guardrail).await;
     let gateway = Gateway::new().await;
     let service = Service { deadline_ms: 20, ..server.service() };
-    assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hang"]).await, Err(NoAnswer));
+    assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hang"]).await, Err(GuardrailUnavailable));
 }
 
 #[tokio::test]
@@ -219,10 +219,10 @@ async fn a_filter_that_fails_five_times_is_skipped_by_the_rule_that_calls_it() {
     let gateway = Gateway::new().await;
     let service = server.service();
     for expected_calls in [1, 1, 1, 1, 1, 0, 0] {
-        assert_eq!(gateway.ask(Filter::Guardrail(&service), &["fail"]).await, Err(NoAnswer));
+        assert_eq!(gateway.ask(Filter::Guardrail(&service), &["fail"]).await, Err(GuardrailUnavailable));
         assert_eq!(server.asked().len(), expected_calls);
     }
-    assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(NoAnswer));
+    assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(GuardrailUnavailable));
     let other = Service { deadline_ms: 20_000, ..service };
     assert_eq!(gateway.ask(Filter::Guardrail(&other), &["hi"]).await, Ok(vec![Verdict::Clean]));
 }
@@ -233,7 +233,7 @@ async fn texts_that_a_filter_rejects_do_not_affect_its_health() {
     let gateway = Gateway::new().await;
     let service = server.service();
     for _ in 0..7 {
-        assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(NoAnswer));
+        assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(GuardrailUnavailable));
     }
     assert_eq!(server.asked().len(), 7);
 }
@@ -245,7 +245,7 @@ async fn a_key_is_read_from_the_source_that_the_rule_specifies() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("key");
     let service = Service { key: format!("file:{}", path.display()), ..server.service() };
-    assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(NoAnswer));
+    assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(GuardrailUnavailable));
     assert!(server.asked().is_empty(), "it was asked without its key");
     std::fs::write(&path, "secret\n").unwrap();
     gateway.ask(Filter::Guardrail(&service), &["hi"]).await.unwrap();
@@ -317,6 +317,6 @@ async fn out_of_range_offsets_and_invalid_kinds_give_no_verdict() {
     for analyzer in wrong {
         let server = Server::start(analyzer).await;
         let gateway = Gateway::new().await;
-        assert_eq!(gateway.ask(Filter::Presidio(&server.service()), &["hi"]).await, Err(NoAnswer));
+        assert_eq!(gateway.ask(Filter::Presidio(&server.service()), &["hi"]).await, Err(GuardrailUnavailable));
     }
 }

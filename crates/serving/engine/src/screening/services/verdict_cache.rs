@@ -4,29 +4,29 @@ use super::Verdict;
 use lru::LruCache;
 
 /// The time for which a cached verdict is valid.
-const HOLDS_US: u64 = 600_000_000;
+const TTL_US: u64 = 600_000_000;
 /// The maximum memory size of the cache.
 const BYTES_MAX: usize = 32 << 20;
 /// The memory overhead of one entry in bytes, excluding its content.
-const ENTRY: usize = 160;
+const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 /// The cached verdicts. The least recently used verdict is evicted first.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct VerdictCache {
     verdicts: LruCache<[u8; 32], (Verdict, u64)>,
     bytes: usize,
 }
 
-impl Default for Kept {
+impl Default for VerdictCache {
     fn default() -> Self {
         Self { verdicts: LruCache::unbounded(), bytes: 0 }
     }
 }
 
-impl Kept {
+impl VerdictCache {
     pub(super) fn get(&mut self, hash: &[u8; 32], now_us: u64) -> Option<Verdict> {
         let (verdict, at_us) = self.verdicts.get(hash)?;
-        if now_us < at_us + HOLDS_US {
+        if now_us < at_us + TTL_US {
             return Some(verdict.clone());
         }
         let (verdict, _) = self.verdicts.pop(hash)?;
@@ -40,7 +40,7 @@ impl Kept {
             self.bytes -= size(&before);
         }
         while let Some((_, (verdict, at_us))) = self.verdicts.peek_lru()
-            && (self.bytes > BYTES_MAX || now_us >= at_us + HOLDS_US)
+            && (self.bytes > BYTES_MAX || now_us >= at_us + TTL_US)
         {
             self.bytes -= size(verdict);
             self.verdicts.pop_lru();
@@ -49,7 +49,7 @@ impl Kept {
 }
 
 fn size(verdict: &Verdict) -> usize {
-    ENTRY
+    ENTRY_OVERHEAD_BYTES
         + match verdict {
             Verdict::Clean | Verdict::Blocked | Verdict::InPart(_) => 0,
             Verdict::Changed(text) => text.len(),
@@ -63,17 +63,17 @@ mod tests {
 
     #[test]
     fn verdicts_expire_after_ten_minutes_and_stay_within_a_byte_limit() {
-        let mut kept = Kept::default();
+        let mut kept = VerdictCache::default();
         kept.put([1; 32], Verdict::Clean, 5);
-        assert_eq!(kept.get(&[1; 32], 4 + HOLDS_US), Some(Verdict::Clean));
-        assert_eq!((kept.get(&[1; 32], 5 + HOLDS_US), kept.bytes), (None, 0));
+        assert_eq!(kept.get(&[1; 32], 4 + TTL_US), Some(Verdict::Clean));
+        assert_eq!((kept.get(&[1; 32], 5 + TTL_US), kept.bytes), (None, 0));
         let large = || Verdict::Changed("x".repeat(BYTES_MAX / 3).into());
         for number in [1, 2, 1, 3] {
             kept.put([number; 32], large(), 0);
         }
         let known = [1, 2, 3].map(|number| kept.get(&[number; 32], 0).is_some());
         assert_eq!((known, kept.bytes), ([true, false, true], 2 * size(&large())));
-        kept.put([4; 32], Verdict::Clean, HOLDS_US);
-        assert_eq!((kept.verdicts.len(), kept.bytes), (1, ENTRY), "what holds no longer is not kept");
+        kept.put([4; 32], Verdict::Clean, TTL_US);
+        assert_eq!((kept.verdicts.len(), kept.bytes), (1, ENTRY_OVERHEAD_BYTES), "what holds no longer is not kept");
     }
 }

@@ -1,10 +1,10 @@
 //! Tests a model that supports neither chat nor embeddings, using only endpoint types that cost almost nothing. Images
 //! are never generated for a test.
 
-use super::{Client, ModelTrial, WITHIN, read};
+use super::{Client, ModelCheckResult, REQUEST_TIMEOUT, read};
 use crate::routing::Target;
 use bytes::Bytes;
-use dialects::endpoints::{KINDS, Kind};
+use dialects::endpoints::{EndpointKind, KINDS};
 use http::HeaderValue;
 use serde_json::json;
 use tokio::time::Instant;
@@ -13,9 +13,10 @@ const BOUNDARY: &str = "tokligence-trial";
 
 impl Client {
     /// Returns the result for the first endpoint type that the model supports.
-    pub(super) async fn try_kinds(&self, target: &Target, model: &str) -> Option<ModelTrial> {
+    pub(super) async fn check_other_endpoints(&self, target: &Target, model: &str) -> Option<ModelCheckResult> {
         for kind in KINDS {
-            let (Some(path), Some((media_type, body))) = (target.path_of(kind, model), request(kind, model)) else {
+            let (Some(path), Some((media_type, body))) = (target.endpoint_path(kind, model), request(kind, model))
+            else {
                 continue;
             };
             let began = Instant::now();
@@ -24,37 +25,37 @@ impl Client {
                 answer.status().is_success().then_some(())?;
                 read(answer).await.ok()
             };
-            if tokio::time::timeout(WITHIN / 4, asked).await.ok()?.is_some() {
+            if tokio::time::timeout(REQUEST_TIMEOUT / 4, asked).await.ok()?.is_some() {
                 let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-                return Some(ModelTrial { call: kind.name, works: true, why: None, took_ms });
+                return Some(ModelCheckResult { call: kind.name, works: true, why: None, took_ms });
             }
         }
         None
     }
 }
 
-fn request(kind: &Kind, model: &str) -> Option<(HeaderValue, Bytes)> {
+fn request(kind: &EndpointKind, model: &str) -> Option<(HeaderValue, Bytes)> {
     let body = match kind.name {
         "completions" => json!({ "model": model, "prompt": "OK", "max_tokens": 1 }),
         "speech" => json!({ "model": model, "input": "OK", "voice": "alloy" }),
         "rerank" => json!({ "model": model, "query": "OK", "documents": ["OK"] }),
         "moderations" | "classify" => json!({ "model": model, "input": "OK" }),
-        "transcriptions" => return silence(model),
+        "transcriptions" => return silent_audio_form(model),
         _ => return None,
     };
     Some((HeaderValue::from_static("application/json"), body.to_string().into()))
 }
 
 /// Builds a multipart form with half a second of silence as 16-bit mono WAV at 16 kHz.
-fn silence(model: &str) -> Option<(HeaderValue, Bytes)> {
-    const BYTES: u32 = 16_000;
+fn silent_audio_form(model: &str) -> Option<(HeaderValue, Bytes)> {
+    const AUDIO_BYTES: u32 = 16_000;
     let part = |name: &str| format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name={name}\r\n\r\n");
     let mut form =
         format!("{}{model}\r\n{}RIFF", part("\"model\""), part("\"file\"; filename=\"silence.wav\"")).into_bytes();
-    form.extend((36 + BYTES).to_le_bytes());
+    form.extend((36 + AUDIO_BYTES).to_le_bytes());
     form.extend(b"WAVEfmt ");
     form.extend([16, 1 | 1 << 16, 16_000, 32_000, 2 | 16 << 16].into_iter().flat_map(u32::to_le_bytes));
-    form.extend(b"data".iter().copied().chain(BYTES.to_le_bytes()).chain([0; BYTES as usize]));
+    form.extend(b"data".iter().copied().chain(AUDIO_BYTES.to_le_bytes()).chain([0; AUDIO_BYTES as usize]));
     form.extend(format!("\r\n--{BOUNDARY}--\r\n").bytes());
     Some((format!("multipart/form-data; boundary={BOUNDARY}").try_into().ok()?, form.into()))
 }

@@ -6,8 +6,8 @@ use super::dialer::Socket;
 use super::origin::Transport;
 use super::{Connection, idle_close_window, poll_now};
 use crate::cores;
-use crate::routing::{CallFailure, FailureKind, Unprocessed};
-use crate::upstream::Answer;
+use crate::routing::{CallFailure, FailureKind, UnprocessedReason};
+use crate::upstream::UpstreamResponse;
 use bytes::Bytes;
 use http::Request;
 use http::header::HOST;
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 /// accepting it.
 ///
 /// The time is measured locally, from the end of the handshake.
-const NEW_FOR: Duration = Duration::from_millis(500);
+const NEW_CONNECTION_AGE_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct Http1 {
     sender: http1::SendRequest<reqwest::Body>,
@@ -48,7 +48,7 @@ impl Http1 {
         Ok(Box::new(Self {
             sender,
             driver: Some(driver),
-            core: cores::here(),
+            core: cores::current_core(),
             opened: now,
             connect_time: now - started,
             idle_since: now,
@@ -67,7 +67,7 @@ impl Http1 {
 
     /// Returns whether the connection was just opened and has carried no request.
     pub(super) fn is_new(&self) -> bool {
-        !self.was_used && self.opened.elapsed() < NEW_FOR
+        !self.was_used && self.opened.elapsed() < NEW_CONNECTION_AGE_MAX
     }
 
     pub(super) fn core(&self) -> usize {
@@ -101,7 +101,7 @@ fn transport(connection: &mut Connection) -> &mut Http1 {
 pub(super) async fn send(
     mut connection: Connection,
     mut request: Request<reqwest::Body>,
-) -> Result<Answer, CallFailure> {
+) -> Result<UpstreamResponse, CallFailure> {
     request.headers_mut().entry(HOST).or_insert_with(|| connection.origin.endpoint().host_header.clone());
     let http1 = transport(&mut connection);
     let idle_close_until = (!http1.is_new()).then(|| Instant::now() + idle_close_window(http1.connect_time));
@@ -123,7 +123,7 @@ pub(super) async fn send(
             let was_written = error.take_message().is_none();
             let error = error.into_error();
             let kind = match idle_close_until {
-                _ if !was_written => FailureKind::Unprocessed(Unprocessed::ConnectionClosing),
+                _ if !was_written => FailureKind::Unprocessed(UnprocessedReason::ConnectionClosing),
                 Some(until) if is_close(&error) && Instant::now() < until => FailureKind::IdleClose,
                 _ => FailureKind::Broken,
             };

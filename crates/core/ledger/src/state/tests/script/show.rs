@@ -15,7 +15,7 @@ impl Script {
         if all || what == Some("pools") {
             for pool in state.pools.values() {
                 let mut line = format!("pool {}:", pool.name);
-                let limits = pool.in_force();
+                let limits = pool.effective_limits();
                 show_bucket(&mut line, "tokens", pool.tokens.as_ref(), limits.tokens.is_some());
                 show_bucket(&mut line, "requests", pool.requests.as_ref(), limits.requests.is_some());
                 show_bucket(&mut line, "input", pool.input_tokens.as_ref(), limits.input_tokens.is_some());
@@ -25,8 +25,9 @@ impl Script {
                     write!(line, " permits {} of {most}", pool.permits_out()).unwrap();
                 }
                 if let Some(rest) = pool.provider.rest {
-                    let first = if pool.has_first_to_go() { ", then one goes first" } else { ", the first one is out" };
-                    write!(line, " rests until {}{first}", ms(rest.opens())).unwrap();
+                    let first =
+                        if pool.is_awaiting_probe() { ", then one goes first" } else { ", the first one is out" };
+                    write!(line, " rests until {}{first}", ms(rest.next_request_time())).unwrap();
                 }
                 writeln!(output, "{line}").unwrap();
                 for (node, share) in &pool.sharing.shares {
@@ -122,7 +123,7 @@ impl Script {
                     let lost: u64 = tenant.lost.iter().map(|&(_, permits)| permits).sum();
                     write!(line, " permits {}+{lost} of {most}", tenant.permits).unwrap();
                 }
-                for (quota, limit) in tenant.quotas_in_force() {
+                for (quota, limit) in tenant.active_quotas() {
                     let name = quota_name(quota.kind);
                     let window = quota.now;
                     let most = limit.most;

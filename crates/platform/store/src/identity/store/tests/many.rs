@@ -56,7 +56,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     let mut total = limits(&[("budget_total_nano_usd", 5)]);
     total.soft_quotas = Some(soft);
     let (key, _) = store.update(&id, &KeyChange { limits: total, ..KeyChange::default() }, &actor()).await.unwrap();
-    assert!(key.limits.soft_quotas.has(QuotaWindow::Total.money()));
+    assert!(key.limits.soft_quotas.has(QuotaWindow::Total.budget()));
     assert!(!key.limits.soft_quotas.has(QuotaWindow::Day.tokens()), "that is the profile's to say");
     // A limit that the profile sets can be changed only in the profile.
     let other = KeyChange { limits: limits(&[("rps", 5)]), ..KeyChange::default() };
@@ -70,10 +70,10 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     let user = store.owner(ScopeKind::User, &OwnerRef::Id(user.scope.id)).await.unwrap();
     for limits in [key.limits, user.limits] {
         assert_eq!((limits.rps, limits.rpm, limits.quota(QuotaWindow::Day.tokens())), (2, 0, 0));
-        assert_eq!(limits.quota(QuotaWindow::Month.money()), 7);
+        assert_eq!(limits.quota(QuotaWindow::Month.budget()), 7);
     }
     assert_eq!((key.limits.concurrency, key.version), (4, 3));
-    assert!(key.limits.soft_quotas.has(QuotaWindow::Total.money()));
+    assert!(key.limits.soft_quotas.has(QuotaWindow::Total.budget()));
     let scopes: Vec<_> = store.outbox().await.unwrap().into_iter().map(|row| row.what).collect();
     for scope in [Scope { kind: ScopeKind::Key, id: key.caller.key_id }, user.scope] {
         assert!(scopes.contains(&LedgerChange::Limits(scope)), "the ledger hears of it");
@@ -90,35 +90,40 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
 pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(store: &Store) {
     let source = |id: &str| Some(Source { origin: format!("litellm:{id}"), said: "{}".into() });
     let named = |name: &str| OwnerChange { name: Some(name.into()), ..OwnerChange::default() };
-    let team = TakenOwner {
+    let team = ImportedOwner {
         kind: ScopeKind::Team,
         id: [41; 16],
         is_new: true,
         change: named("taken over"),
         source: source("t"),
     };
-    let hash = KeyHash::of("sk-custom-harbour-2026-lantern");
+    let hash = KeyHash::from_secret("sk-custom-harbour-2026-lantern");
     let change = KeyChange { name: Some("old app".into()), team: Some(Some([41; 16])), ..KeyChange::default() };
-    let earlier = vec![(KeyHash::of("sk-before"), wall_us() + 1_000_000_000)];
+    let earlier = vec![(KeyHash::from_secret("sk-before"), wall_us() + 1_000_000_000)];
     let secret = Some((hash, "sk-...tern".to_owned()));
-    let key = TakenKey { id: [42; 16], secret, change, earlier, source: source("k") };
-    let wrong = TakenOwner { id: [43; 16], change: named(" "), ..team.clone() };
-    let all = [Taken::Owner(Box::new(team.clone())), Taken::Key(Box::new(key.clone())), Taken::Owner(Box::new(wrong))];
-    let refused = store.take_over(&all, true, &actor()).await.unwrap();
+    let key = ImportedKey { id: [42; 16], secret, change, earlier, source: source("k") };
+    let wrong = ImportedOwner { id: [43; 16], change: named(" "), ..team.clone() };
+    let all = [
+        ImportEntry::Owner(Box::new(team.clone())),
+        ImportEntry::Key(Box::new(key.clone())),
+        ImportEntry::Owner(Box::new(wrong)),
+    ];
+    let refused = store.import(&all, true, &actor()).await.unwrap();
     assert_eq!((refused.len(), refused[0].0), (1, 2));
     assert!(store.find(&hash).await.unwrap().is_none(), "nobody came");
-    assert!(store.take_over(&all[..2], false, &actor()).await.unwrap().is_empty());
+    assert!(store.import(&all[..2], false, &actor()).await.unwrap().is_empty());
     assert!(store.find(&hash).await.unwrap().is_none(), "it was only tried");
-    assert!(store.take_over(&all[..2], true, &actor()).await.unwrap().is_empty());
+    assert!(store.import(&all[..2], true, &actor()).await.unwrap().is_empty());
     for secret in ["sk-custom-harbour-2026-lantern", "sk-before"] {
-        let record = store.find(&KeyHash::of(secret)).await.unwrap().unwrap().record;
+        let record = store.find(&KeyHash::from_secret(secret)).await.unwrap().unwrap().record;
         assert_eq!((&*record.name, record.team.unwrap().id), ("old app", [41; 16]));
     }
-    let found = store.with_hashes(&[hash, KeyHash::of("sk-other")]).await.unwrap();
+    let found = store.keys_by_hash(&[hash, KeyHash::from_secret("sk-other")]).await.unwrap();
     assert_eq!((found.len(), found[0].1.source.as_ref().unwrap().origin.as_str()), (1, "litellm:k"));
     let change = KeyChange { tag: Some("x".into()), ..KeyChange::default() };
-    let again = TakenKey { secret: None, change, earlier: Vec::new(), ..key };
-    let again = [Taken::Owner(Box::new(TakenOwner { is_new: false, ..team })), Taken::Key(Box::new(again))];
-    assert!(store.take_over(&again, true, &actor()).await.unwrap().is_empty());
+    let again = ImportedKey { secret: None, change, earlier: Vec::new(), ..key };
+    let again =
+        [ImportEntry::Owner(Box::new(ImportedOwner { is_new: false, ..team })), ImportEntry::Key(Box::new(again))];
+    assert!(store.import(&again, true, &actor()).await.unwrap().is_empty());
     assert_eq!(store.get(&KeyRef::Id([42; 16])).await.unwrap().tag.as_deref(), Some("x"));
 }

@@ -2,22 +2,25 @@
 
 use super::*;
 use crate::identity::federated::SignInRejection;
-use base::clock::agreed_us;
+use base::clock::cluster_wall_us;
 
 pub(super) async fn unexpired_sign_ins_have_a_limit(store: &Store) {
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "busy"), None, &actor()).await.unwrap().scope.id;
-    let ends_at = agreed_us() + 3_600_000_000;
+    let ends_at = cluster_wall_us() + 3_600_000_000;
     let sign_in = async || {
         store.allow_device("code", user, ends_at).await.unwrap();
         store.device_secret("code").await.map(Option::unwrap)
     };
     sign_in().await.unwrap();
-    let key = store.all(sql("SELECT id FROM api_keys WHERE user_id = $1").bind(user)).await.unwrap();
+    let key = store.fetch_all(sql("SELECT id FROM api_keys WHERE user_id = $1").bind(user)).await.unwrap();
     let key: [u8; 16] = key[0].bytes("id").unwrap();
     let mut change = store.begin().await.unwrap();
     for earlier in 0..997 {
         let insert = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");
-        change.run(insert.bind(KeyHash::of(&format!("earlier {earlier}")).0).bind(key).bind(ends_at)).await.unwrap();
+        change
+            .run(insert.bind(KeyHash::from_secret(&format!("earlier {earlier}")).0).bind(key).bind(ends_at))
+            .await
+            .unwrap();
     }
     commit(change).await.unwrap();
     for _ in 999..=1_000 {

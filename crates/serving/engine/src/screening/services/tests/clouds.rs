@@ -11,7 +11,7 @@ fn with_key(server: &Server, dir: &tempfile::TempDir) -> Service {
     Service { key: format!("file:{}", file.display()), ..server.service() }
 }
 
-fn shields(asked: &Asked) -> Response {
+fn shields(asked: &ReceivedRequest) -> Response {
     if asked.path == "/tenant/oauth2/v2.0/token" {
         assert!(
             asked.question.as_str().unwrap().contains("scope=https%3A%2F%2Fcognitiveservices.azure.com%2F.default")
@@ -61,7 +61,7 @@ async fn without_a_key_prompt_shields_use_the_machine_token() {
     assert_eq!(server.asked().last().unwrap().headers["authorization"], "Bearer of-entra");
 }
 
-fn bedrock(asked: &Asked) -> Response {
+fn bedrock(asked: &ReceivedRequest) -> Response {
     // The path is encoded as botocore encodes it.
     let path = "/guardrail/arn%3Aaws%3Abedrock%3Aeu-central-1%3A123456789012%3Aguardrail%2Fabc123/version/3/apply";
     assert_eq!((&*asked.path, &asked.question["source"]), (path, &json!("INPUT")));
@@ -107,7 +107,7 @@ async fn a_bedrock_guardrail_call_is_signed_and_blocks_or_has_its_masks_replaced
     assert_eq!(server.asked().last().unwrap().headers["authorization"], "Bearer made-up");
 }
 
-fn moderation(asked: &Asked) -> Response {
+fn moderation(asked: &ReceivedRequest) -> Response {
     if asked.path != "/v1/moderations" || asked.headers["authorization"] != "Bearer made-up" {
         return StatusCode::UNAUTHORIZED.into_response();
     }
@@ -128,5 +128,5 @@ async fn moderation_flags_the_correct_text_among_many() {
     let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
     let verdicts = gateway.ask(Filter::Moderation(&service), &texts).await.unwrap();
     assert_eq!((0..70).filter(|&at| verdicts[at] == Verdict::Blocked).collect::<Vec<_>>(), [66]);
-    assert_eq!(gateway.ask(Filter::Moderation(&service), &["left out"]).await, Err(NoAnswer));
+    assert_eq!(gateway.ask(Filter::Moderation(&service), &["left out"]).await, Err(GuardrailUnavailable));
 }

@@ -76,7 +76,7 @@ impl WatchedSocket {
         Self { socket, liveness }
     }
 
-    fn alive(&mut self) -> io::Result<Pin<&mut dyn Socket>> {
+    fn live_socket(&mut self) -> io::Result<Pin<&mut dyn Socket>> {
         match self.liveness.is_dead.load(Ordering::Relaxed) {
             true => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "no response to HTTP/2 PING")),
             false => Ok(Pin::new(&mut *self.socket)),
@@ -86,7 +86,7 @@ impl WatchedSocket {
 
 impl AsyncRead for WatchedSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let read = self.alive()?.poll_read(cx, buffer);
+        let read = self.live_socket()?.poll_read(cx, buffer);
         if read.is_ready() {
             self.liveness.has_received.store(true, Ordering::Relaxed);
         }
@@ -96,7 +96,7 @@ impl AsyncRead for WatchedSocket {
 
 impl AsyncWrite for WatchedSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.alive()?.poll_write(cx, bytes)
+        self.live_socket()?.poll_write(cx, bytes)
     }
 
     fn poll_write_vectored(
@@ -104,7 +104,7 @@ impl AsyncWrite for WatchedSocket {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.alive()?.poll_write_vectored(cx, slices)
+        self.live_socket()?.poll_write_vectored(cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -112,10 +112,10 @@ impl AsyncWrite for WatchedSocket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.alive()?.poll_flush(cx)
+        self.live_socket()?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.alive()?.poll_shutdown(cx)
+        self.live_socket()?.poll_shutdown(cx)
     }
 }

@@ -1,9 +1,9 @@
 //! One request and its response on an HTTP/2 connection.
 
 use super::Http2;
-use crate::routing::{CallFailure, FailureKind, Unprocessed};
-use crate::send_gate::Gate;
-use crate::upstream::Answer;
+use crate::routing::{CallFailure, FailureKind, UnprocessedReason};
+use crate::send_gate::SendGate;
+use crate::upstream::UpstreamResponse;
 use crate::upstream::pool::dialer::Endpoint;
 use crate::upstream::pool::{Connection, idle_close_window};
 use bytes::Bytes;
@@ -40,8 +40,8 @@ pub(in crate::upstream::pool) async fn send(
     shared: Arc<Http2>,
     reservation: Connection,
     request: Request<reqwest::Body>,
-    gate: Option<Gate>,
-) -> Result<Answer, CallFailure> {
+    gate: Option<SendGate>,
+) -> Result<UpstreamResponse, CallFailure> {
     let was_idle =
         shared.was_used.swap(true, Ordering::Relaxed) && shared.liveness.streams.load(Ordering::Relaxed) == 1;
     let idle_close_until = was_idle.then(|| Instant::now() + idle_close_window(shared.connect_time));
@@ -52,7 +52,7 @@ pub(in crate::upstream::pool) async fn send(
         .sender
         .clone()
         .send_request(head, is_empty)
-        .map_err(|error| CallFailure::new(FailureKind::Unprocessed(Unprocessed::ConnectionClosing), error))?;
+        .map_err(|error| CallFailure::new(FailureKind::Unprocessed(UnprocessedReason::ConnectionClosing), error))?;
     let mut upload = Upload { pending: (!is_empty).then_some((body, stream)), queued_bytes: 0 };
     let outcome = poll_fn(|cx| {
         upload.drive(cx);
@@ -105,9 +105,9 @@ fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind
     });
     // h2 passes a GOAWAY only to streams above its last stream ID. The others continue, or fail with an I/O error.
     if error.is_remote() && error.is_go_away() {
-        FailureKind::Unprocessed(Unprocessed::ConnectionClosing)
+        FailureKind::Unprocessed(UnprocessedReason::ConnectionClosing)
     } else if error.is_remote() && error.reason() == Some(Reason::REFUSED_STREAM) {
-        FailureKind::Unprocessed(Unprocessed::StreamRefused)
+        FailureKind::Unprocessed(UnprocessedReason::StreamRefused)
     } else if is_close && idle_close_until.is_some_and(|until| Instant::now() < until) {
         FailureKind::IdleClose
     } else {
@@ -169,7 +169,7 @@ struct ResponseBody {
     upload: Upload,
     remaining_bytes: Option<u64>,
     shared: Arc<Http2>,
-    gate: Option<Gate>,
+    gate: Option<SendGate>,
     /// The stream reservation. It is dropped last, so that the stream is closed before another request takes its place.
     reservation: Option<Connection>,
 }
@@ -193,7 +193,7 @@ impl Body for ResponseBody {
             }
             Some(Err(error)) => {
                 if let Some(gate) = this.gate.take().filter(|_| this.shared.is_duplicate_failure(&error)) {
-                    gate.note_duplicate_failure();
+                    gate.mark_duplicate_failure();
                 }
                 Some(Err(error))
             }
