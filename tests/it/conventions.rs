@@ -1,4 +1,4 @@
-//! Checks the conventions in `CONTRIBUTING.md` that keep the code readable: the layout, function length and bindings.
+//! Checks the conventions in `CONTRIBUTING.md` that keep the code readable: layout, function length, bindings and names.
 
 use crate::tidy::{files, is_test};
 use regex::Regex;
@@ -15,13 +15,17 @@ const LONG_FUNCTIONS: &[(&str, &[&str])] = &[(
     &[
         "crates/admin/admin/src/routes/cluster_routes.rs: routes",
         "crates/admin/admin/src/routes/route_table.rs: routes",
-        "crates/serving/engine/src/envelope.rs: shape",
+        "crates/serving/engine/src/envelope.rs: classify",
         "crates/serving/engine/src/metrics.rs: new",
         "crates/admin/cli/src/lib.rs: run",
         "proto/src/op.rs: from",
         "proto/src/op.rs: try_from",
     ],
 )];
+
+/// Past forms of verbs that do not end in "ed".
+const IRREGULAR_PARTICIPLES: &str =
+    "Begun Broken Came Chosen Found Given Heard Held Kept Known Made Said Seen Sent Shown Taken Told Written";
 
 /// Returns the path and text of each handwritten Rust file.
 fn sources() -> Vec<(String, String)> {
@@ -99,4 +103,24 @@ fn each_let_binds_one_value() {
         packed.is_match("    let (a, mut b) = (x.clone(), 2);") && !packed.is_match("    let (a, b) = pair(x, y);")
     );
     assert_no_line(|line| packed.is_match(line), "write one `let` for each value");
+}
+
+#[test]
+fn no_function_is_named_of() {
+    let signature = function_signature();
+    let is_violation = |line: &str| signature.captures(line).is_some_and(|found| &found[2] == "of");
+    assert!(is_violation("    pub fn of(key: &Key) -> Self {") && !is_violation("fn offset() {"));
+    assert_no_line(is_violation, "name this function `new`, `from_x` or `for_x`, or use a verb");
+}
+
+#[test]
+fn no_type_is_named_by_a_bare_participle() {
+    let definition = Regex::new(r"(?-u)^ *(?:pub(?:\([\w: ]*\))? )?(?:struct|enum|type) ([A-Z][a-z]+)\b").unwrap();
+    let is_participle = |name: &str| {
+        (name.ends_with("ed") && !name.ends_with("eed")) || IRREGULAR_PARTICIPLES.split(' ').any(|word| word == name)
+    };
+    let is_violation = |line: &str| definition.captures(line).is_some_and(|found| is_participle(&found[1]));
+    assert!(is_violation("pub struct Told {") && is_violation("enum Wanted<T> {"));
+    assert!(!is_violation("struct ReportedUsage;") && !is_violation("struct Seed(u64);"));
+    assert_no_line(is_violation, "name this type with a noun, e.g. `ReportedUsage` instead of `Reported`");
 }

@@ -6,6 +6,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) type Uses = BTreeMap<String, BTreeSet<String>>;
 
+/// Folders whose cycles predate this check. Do not add to this list.
+const FOLDERS_WITH_CYCLES: &[&str] = &[
+    "crates/admin/admin/src/routes",
+    "crates/admin/cli/src/cluster",
+    "crates/admin/cli/src/config",
+    "crates/admin/cli/src/firewall",
+    "crates/core/dialects/src/openai",
+    "crates/core/ledger/src/state",
+    "crates/platform/store/src/db",
+    "crates/platform/store/src/identity",
+    "crates/platform/store/src/identity/store",
+    "crates/platform/store/src/usage",
+    "crates/serving/engine/src/screening",
+    "crates/serving/engine/src/upstream",
+    "crates/serving/engine/src/upstream/pool",
+    "jepsen/src/fabric",
+    "raft/src/group",
+    "raft/src/network",
+];
+
 #[test]
 fn the_modules_of_a_crate_have_no_dependency_cycles() {
     for (folder, module, used) in [
@@ -18,9 +38,40 @@ fn the_modules_of_a_crate_have_no_dependency_cycles() {
     ] {
         let uses = uses_of(folder);
         assert!(uses[module].contains(used), "the module dependencies were not read");
-        let found = circle(&uses);
+        let found = find_cycle(&uses);
         assert!(found.is_none(), "these modules form a cycle: {}", found.unwrap_or_default().join(" -> "));
     }
+}
+
+#[test]
+fn only_listed_folders_have_cycles_between_their_modules() {
+    let graphs = dependencies_within_folders();
+    assert!(graphs["crates/serving/engine/src/overload"]["throttle"].contains("fair_queue"));
+    let mut problems = Vec::new();
+    for (folder, dependencies) in &graphs {
+        match (find_cycle(dependencies), FOLDERS_WITH_CYCLES.contains(&folder.as_str())) {
+            (Some(cycle), false) => problems.push(format!("{folder} has the cycle {}", cycle.join(" -> "))),
+            (None, true) => problems.push(format!("remove {folder} from FOLDERS_WITH_CYCLES")),
+            _ => {}
+        }
+    }
+    assert!(problems.is_empty(), "\n{}\n", problems.join("\n"));
+}
+
+/// Returns the dependencies between sibling modules, for each folder below a crate's `src`.
+fn dependencies_within_folders() -> BTreeMap<String, Uses> {
+    let mut graphs = BTreeMap::<String, Uses>::new();
+    for (path, text) in files(&[".rs"]).iter().filter(|(path, _)| !is_test(path)) {
+        let Some((package, file)) = path.split_once("/src/") else { continue };
+        let segments: Vec<_> = file.trim_end_matches(".rs").split('/').filter(|&name| name != "mod").collect();
+        for (level, &module) in segments.iter().enumerate().skip(1) {
+            let parent = &segments[..level];
+            let used = names_below(text, &format!("crate::{}::", parent.join("::")), segments.len() - level);
+            let graph = graphs.entry(format!("{package}/src/{}", parent.join("/"))).or_default();
+            graph.entry(module.to_owned()).or_default().extend(used.into_iter().filter(|name| name != module));
+        }
+    }
+    graphs
 }
 
 #[test]
@@ -32,8 +83,8 @@ fn a_dependency_cycle_is_detected() {
         }
         uses
     };
-    assert_eq!(circle(&uses(&[("a", "b"), ("b", "c"), ("a", "c")])), None);
-    let found = circle(&uses(&[("a", "b"), ("b", "c"), ("c", "b")])).unwrap();
+    assert_eq!(find_cycle(&uses(&[("a", "b"), ("b", "c"), ("a", "c")])), None);
+    let found = find_cycle(&uses(&[("a", "b"), ("b", "c"), ("c", "b")])).unwrap();
     assert_eq!(found, ["b", "c", "b"]);
 }
 
@@ -77,11 +128,16 @@ pub(crate) fn uses_of(folder: &str) -> Uses {
 
 /// Returns the names that a file uses from its crate root, which is `depth` levels up.
 fn names(text: &str, depth: usize) -> BTreeSet<String> {
+    names_below(text, "crate::", depth)
+}
+
+/// Returns the names that a file uses from the module that has the path `prefix` and is `depth` levels up.
+fn names_below(text: &str, prefix: &str, depth: usize) -> BTreeSet<String> {
     let own = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default();
     let code: String = own.lines().map(|line| line.split("//").next().unwrap_or_default().to_owned() + "\n").collect();
     let up = "super::".repeat(depth);
     let mut names = BTreeSet::new();
-    for start in ["crate::", &up] {
+    for start in [prefix, &up] {
         for (at, _) in code.match_indices(start) {
             let before = code[..at].chars().next_back();
             let rest = &code[at + start.len()..];
@@ -117,7 +173,7 @@ fn first_names(rest: &str) -> Vec<String> {
 }
 
 /// Returns a dependency path from a module back to itself, if there is such a path.
-fn circle(uses: &Uses) -> Option<Vec<String>> {
+fn find_cycle(uses: &Uses) -> Option<Vec<String>> {
     fn walk<'a>(uses: &'a Uses, from: &'a str, way: &mut Vec<&'a str>, done: &mut BTreeSet<&'a str>) -> bool {
         if let Some(at) = way.iter().position(|&name| name == from) {
             way.drain(..at);
