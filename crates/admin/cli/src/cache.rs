@@ -20,7 +20,7 @@ pub(super) enum CacheCommand {
         /// API key or team, as key:NAME or team:NAME.
         scope: String,
         /// How long responses stay in the cache, e.g. 1h. Defaults to 24h when you first enable caching.
-        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
         ttl: Option<Duration>,
         /// Price of a cache hit, as a percentage of the original request's cost. Defaults to 0 when you first enable
         /// caching.

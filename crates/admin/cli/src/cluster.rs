@@ -70,7 +70,7 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         undo: bool,
         /// Maximum time to wait for the node's in-flight requests to finish. Use 0s to return immediately.
-        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::duration::parse)]
         wait: Duration,
     },
     /// Immediately release the capacity reserved by a failed node. The command fails if the node is still responding.

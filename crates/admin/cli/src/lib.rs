@@ -16,6 +16,7 @@ mod describe;
 #[cfg(test)]
 mod docs;
 mod doctor;
+mod duration;
 mod events;
 mod failure;
 mod firewall;
@@ -132,7 +133,7 @@ struct GlobalArgs {
         global = true,
         default_value = "10s",
         value_name = "DURATION",
-        value_parser = humantime::parse_duration,
+        value_parser = crate::duration::parse,
         help_heading = GLOBAL_HEADING
     )]
     timeout: Duration,

@@ -45,7 +45,7 @@ enum MeCommand {
         tag: Option<String>,
         /// Time until the key expires, e.g. 30d.
         #[arg(long = "expires", alias = "expires-in", value_name = "DURATION")]
-        #[arg(value_parser = humantime::parse_duration)]
+        #[arg(value_parser = crate::duration::parse)]
         expires_in: Option<Duration>,
     },
     /// Generate a new secret for one of your API keys. The old secret remains valid for 24 hours.

@@ -13,7 +13,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Args)]
 pub(super) struct TimeRangeArgs {
     /// How far back to look from the current time, e.g. 7d or 90m.
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, conflicts_with = "from")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse, conflicts_with = "from")]
     last: Option<Duration>,
     /// Start of the time range, e.g. 14:10, 'yesterday at 14:10', '2h ago' or 2026-12-24T14:10:00Z. If you omit the
     /// time zone, the `quotas.time_zone` setting is used.

@@ -25,7 +25,7 @@ pub(super) struct TopArgs {
     #[arg(long)]
     once: bool,
     /// Refresh interval, e.g. 1s or 500ms.
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = crate::duration::parse)]
     every: Duration,
 }
 

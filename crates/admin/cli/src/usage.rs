@@ -113,7 +113,7 @@ pub(super) enum UsageCommand {
     /// missing.
     Verify {
         /// How long to wait for usage records that are still being written.
-        #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::duration::parse)]
         wait: Duration,
     },
 }

@@ -29,7 +29,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, short = 'n', help_heading = LOAD_HEADING)]
     pub(crate) requests: Option<u64>,
     /// Stop sending new requests after this time, e.g. 30s.
-    #[arg(long, short, value_parser = humantime::parse_duration, help_heading = LOAD_HEADING)]
+    #[arg(long, short, value_parser = crate::duration::parse, help_heading = LOAD_HEADING)]
     pub(crate) duration: Option<Duration>,
     /// Send this many requests per second, regardless of how many are in flight (open loop).
     #[arg(long, conflicts_with = "trace", help_heading = LOAD_HEADING)]
@@ -78,7 +78,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
     pub(crate) http2: bool,
     /// Timeout for each request.
-    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration, help_heading = REQUEST_HEADING)]
+    #[arg(long, default_value = "10m", value_parser = crate::duration::parse, help_heading = REQUEST_HEADING)]
     pub(crate) request_timeout: Duration,
     /// Number of warm-up requests to send before measuring.
     #[arg(long, default_value_t = 0, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]

@@ -88,7 +88,7 @@ pub(in super::super) struct SetArgs {
     #[arg(long, value_name = "SOURCE", help_heading = SERVICE_OPTIONS)]
     service_key: Option<String>,
     /// Timeout for calls to the external guardrail service, e.g. 500ms.
-    #[arg(long, value_parser = humantime::parse_duration, help_heading = SERVICE_OPTIONS)]
+    #[arg(long, value_parser = crate::duration::parse, help_heading = SERVICE_OPTIONS)]
     deadline: Option<std::time::Duration>,
     /// Whether to send the caller's identity to the external guardrail service.
     #[arg(long, value_name = "BOOL", help_heading = SERVICE_OPTIONS)]
