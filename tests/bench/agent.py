@@ -32,7 +32,7 @@ def tools() -> list[Json]:
 
 def steps() -> Iterator[tuple[str, Json, str]]:
     """The id of a call, its arguments, and what it read."""
-    for n, path in enumerate(sorted(ROOT.glob("*/src/*.rs"))):
+    for n, path in enumerate(sorted([*ROOT.glob("*/src/*.rs"), *ROOT.glob("crates/*/*/src/*.rs")])):
         lines = path.read_text().splitlines()[: LINES[n % len(LINES)]]
         read = "".join(f"{number:6}\t{line}\n" for number, line in enumerate(lines, 1))
         yield f"call_{n:024}", {"file_path": f"/{path.relative_to(ROOT)}"}, read
