@@ -205,8 +205,8 @@ fn read(text: &str) -> Result<DesiredState, String> {
     match others.is_empty() {
         true => Ok(DesiredState { models, aliases, parts }),
         false => Err(format!(
-            "`{}` can only be set in a node's configuration file. This command accepts only the sections that \
-             `gateway config export` writes",
+            "`{}` is not a section that this command can apply. Compare its spelling with the output of \
+             `gateway config export`. Node settings belong in each node's configuration file",
             others.join("`, `")
         )),
     }
@@ -308,8 +308,6 @@ mod tests {
         );
         assert_eq!(wanted.parts[0].1["search"]["rps"], 5);
         assert_eq!(read(&to_toml(&json!({ "version": 0 }))).unwrap(), DesiredState::default());
-        assert!(
-            read("[node]\nid = 1\n").unwrap_err().contains("`node` can only be set in a node's configuration file")
-        );
+        assert!(read("[node]\nid = 1\n").unwrap_err().contains("`node` is not a section that this command can apply"));
     }
 }

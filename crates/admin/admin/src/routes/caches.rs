@@ -98,7 +98,7 @@ async fn lookup(admin: &Admin, scope: &str) -> Result<(Scope, String, Option<Ten
     let wrong = || {
         AdminError::invalid(
             "scope",
-            "A response cache belongs to an API key or a team. Specify it as `key:NAME` or `team:NAME`.",
+            "Specify the API key or team that owns the response cache, as `key:NAME` or `team:NAME`.",
         )
     };
     scope.contains(':').then_some(()).ok_or_else(wrong)?;

@@ -98,7 +98,7 @@ pub(super) fn read_range(admin: &Admin, fields: &mut Fields, days: Option<u64>) 
         _ => {
             return Err(AdminError::invalid(
                 "from",
-                "Specify the period with a start time (`--from` in the CLI) or a duration (`--last`).",
+                "A time range is required. Specify a start time (`--from`) or a duration (`--last`).",
             ));
         }
     };
