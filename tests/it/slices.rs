@@ -67,12 +67,24 @@ async fn used_up(
         tokio::spawn(async move { while ask(&client).await.is_ok_and(|reply| reply.status == 200) {} })
     });
     let senders: Vec<_> = senders.collect();
-    cluster.upstream.wait_arrived(ROOM / 2).await;
+    // The timeouts below detect a stall. They must not depend on how many requests per second the machine serves.
+    for arrivals in (0..=ROOM / 2).step_by(200) {
+        cluster.upstream.wait_arrived(arrivals).await;
+    }
     harm(&mut cluster, struck).await;
     let harmed = clock::boot_us();
     let others = senders.into_iter().enumerate().filter(|(at, _)| at % 3 + 1 != struck);
-    for (_, sender) in others {
-        tokio::time::timeout(PATIENCE, sender).await.expect("what is left is used, and then refused").unwrap();
+    for (_, mut sender) in others {
+        loop {
+            let earlier = cluster.upstream.stats().requests;
+            if let Ok(result) = tokio::time::timeout(PATIENCE, &mut sender).await {
+                result.unwrap();
+                break;
+            }
+            let served = cluster.upstream.stats().requests;
+            assert!(served > earlier, "the senders stalled at {served} of {ROOM} requests");
+            assert!(served <= ROOM, "{served} of {ROOM}");
+        }
     }
     let before = cluster.upstream.stats().requests;
     assert!(before <= ROOM, "{before} of {ROOM}");
