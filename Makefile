@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden monitoring manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -56,7 +56,7 @@ build: ## Build all binaries with optimizations
 test: services ## Install missing services, then run all tests
 	@mkdir -p data && : >$(RERUN_LOG)
 	@CARGO="$(CARGO)" RERUN_LOG=$(RERUN_LOG) sh tests/run.sh
-	@$(MAKE) --no-print-directory growth-short
+	@$(MAKE) --no-print-directory admin-golden growth-short
 	@RERUN_LOG=$(RERUN_LOG) $(MAKE) --no-print-directory jepsen-short
 	@cat $(RERUN_LOG)
 
@@ -270,6 +270,10 @@ growth: ## Measure how costs scale at 10 and 100 times the input size (ONLY="nam
 # Runs a few cases of `make growth` with the programs that `cargo test` has built.
 growth-short:
 	@BIN="$${CARGO_TARGET_DIR:-target}/debug" SMALL=1 ONLY="Gemini last name" sh tests/growth/run.sh
+
+admin-golden: ## Compare admin API and CLI responses with tests/golden/admin (ARGS=--help lists the options)
+	@$(CARGO) test --workspace --no-run --quiet
+	@python3 -B tests/admin-api/golden.py --bin "$${CARGO_TARGET_DIR:-target}/debug" $(ARGS)
 
 monitoring: ## Run the dashboard and alert queries against three busy nodes (needs prometheus and promtool)
 	@command -v prometheus >/dev/null && command -v promtool >/dev/null || { \
