@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// The workspace crates that each crate may depend on.
-const LAYERS: [(&str, &[&str]); 25] = [
+const LAYERS: [(&str, &[&str]); 26] = [
     ("base", &[]),
     ("jobs", &["base"]),
     ("ledger", &[]),
@@ -59,6 +59,7 @@ const LAYERS: [(&str, &[&str]); 25] = [
     (
         "admin",
         &[
+            "admin_api",
             "gateway_config",
             "base",
             "dialects",
@@ -72,9 +73,10 @@ const LAYERS: [(&str, &[&str]); 25] = [
             "store",
         ],
     ),
-    ("console", &["gateway_config", "base", "store"]),
+    ("admin_api", &[]),
+    ("console", &["admin_api", "gateway_config", "base", "store"]),
     ("config_loader", &["base", "gateway_config", "raft", "store"]),
-    ("cli", &["admin", "base", "config_loader", "console", "gateway_config", "net", "raft", "store"]),
+    ("cli", &["admin", "admin_api", "base", "config_loader", "console", "gateway_config", "net", "raft", "store"]),
     (
         "node",
         &[

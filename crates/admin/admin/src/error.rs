@@ -3,6 +3,7 @@
 //! The body is `{"error":{"code","message","field"}}`. `field` is present only if a specific field caused the error.
 
 use crate::format::{capitalize, ensure_period};
+use admin_api::{ErrorDetail, ErrorResponse};
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
@@ -204,14 +205,13 @@ impl From<firewall::rules::BadRule> for AdminError {
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
         let (status, code, field) = self.parts();
-        let mut error = serde_json::json!({ "code": code, "message": self.to_string() });
-        if let Some(field) = field {
-            error["field"] = field.into();
-        }
-        if let Self::Unavailable(part) = &self {
-            error["part"] = part.as_str().into();
-        }
-        let mut response = json(status, &serde_json::json!({ "error": error }));
+        let error = ErrorDetail {
+            code: code.to_owned(),
+            field: field.map(str::to_owned),
+            message: self.to_string(),
+            part: if let Self::Unavailable(part) = &self { Some(part.clone()) } else { None },
+        };
+        let mut response = json(status, &ErrorResponse { error });
         if status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }

@@ -1,10 +1,9 @@
 //! `gateway alert`: checks that alerts reach their recipients.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
+use admin_api::diagnostics::alerts::{self, AlertDelivery, AlertTest};
 use clap::Subcommand;
-use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AlertsCommand {
@@ -16,17 +15,16 @@ pub(super) enum AlertsCommand {
 impl AlertsCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let AlertsCommand::Test = self;
-        let sent: Value = context.client.json(Call::post(&["alerts", "test"], &json!({}))).await?;
-        context.output.show(&sent, render)?;
-        let has_failed = |what: &str| sent[what]["state"] == "failed";
-        if has_failed("alerts") || has_failed("heartbeat") {
+        let sent = context.client.call(alerts::TEST.request()).await?;
+        context.output.show(&sent, |sent| render(sent))?;
+        if sent.alerts.state == "failed" || sent.heartbeat.state == "failed" {
             return Err(Failure::Unhealthy(
                 "Delivery failed. Check that the node can reach the URL, and that the URL accepts POST requests \
                  (alerts) or GET requests (heartbeats)."
                     .to_owned(),
             ));
         }
-        if sent["alerts"]["state"] == "not_set" {
+        if sent.alerts.state == "not_set" {
             return Err(Failure::Unhealthy(
                 "Alerts are not configured. Set `quotas.alert_url` on every node, then restart the nodes.".to_owned(),
             ));
@@ -35,11 +33,12 @@ impl AlertsCommand {
     }
 }
 
-fn render(sent: &Value) -> String {
-    let line = |what: &str, key: &str| match sent[what]["state"].as_str() {
-        Some("taken") => format!("{what}: delivered"),
-        Some("failed") => format!("{what}: delivery failed: {}", sent[what]["cause"].as_str().unwrap_or("unknown")),
-        _ => format!("{what}: not configured (set `{key}`)"),
+fn render(sent: &AlertTest) -> String {
+    let line = |what: &str, delivery: &AlertDelivery, setting: &str| match delivery.state.as_str() {
+        "taken" => format!("{what}: delivered"),
+        "failed" => format!("{what}: delivery failed: {}", delivery.cause.as_deref().unwrap_or("unknown")),
+        _ => format!("{what}: not configured (set `{setting}`)"),
     };
-    [line("alerts", "quotas.alert_url"), line("heartbeat", "quotas.heartbeat_url")].join("\n")
+    [line("alerts", &sent.alerts, "quotas.alert_url"), line("heartbeat", &sent.heartbeat, "quotas.heartbeat_url")]
+        .join("\n")
 }

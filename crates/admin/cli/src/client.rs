@@ -1,7 +1,8 @@
 //! The CLI's HTTP client. It tries endpoints in order, exchanges JSON, and classifies the outcome of each request.
 
 use super::failure::{CHECK_FIRST, Failure};
-use reqwest::{Method, Response, Url};
+use admin_api::{Page, Request, Response};
+use reqwest::{Method, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -62,10 +63,10 @@ fn is_loopback(url: &Url) -> bool {
 
 /// A request to the admin API.
 #[derive(Clone, Debug)]
-pub(super) struct Call<'a> {
+pub(super) struct Call {
     method: Method,
-    path: &'a [&'a str],
-    query: Vec<(&'a str, String)>,
+    path: Vec<String>,
+    query: Vec<(String, String)>,
     body: Option<serde_json::Value>,
     /// A non-JSON request body.
     bytes: Option<bytes::Bytes>,
@@ -74,27 +75,37 @@ pub(super) struct Call<'a> {
     patience: Duration,
 }
 
-impl<'a> Call<'a> {
+impl<R> From<Request<R>> for Call {
+    fn from(request: Request<R>) -> Self {
+        let segments = request.segments();
+        let call = Self::get(segments.strip_prefix(&["api", "v1"]).unwrap_or(&segments));
+        let method = request.operation.method.to_uppercase().parse().expect("endpoints use standard methods");
+        Self { method, query: request.query, body: request.body.map(Value::Object), ..call }
+    }
+}
+
+impl Call {
     /// Creates a GET request. The path is relative to `/api/v1/admin`, unless it starts with `v1` like the client
     /// routes.
-    pub(super) fn get(path: &'a [&'a str]) -> Self {
+    pub(super) fn get(path: &[&str]) -> Self {
+        let path = path.iter().map(|&segment| segment.to_owned()).collect();
         let query = Vec::new();
         let headers = Vec::new();
         Self { method: Method::GET, path, query, body: None, bytes: None, headers, patience: Duration::ZERO }
     }
 
     /// Creates a DELETE request.
-    pub(super) fn delete(path: &'a [&'a str]) -> Self {
+    pub(super) fn delete(path: &[&str]) -> Self {
         Self { method: Method::DELETE, ..Self::get(path) }
     }
 
     /// Creates a POST request.
-    pub(super) fn post(path: &'a [&'a str], body: &impl Serialize) -> Self {
+    pub(super) fn post(path: &[&str], body: &impl Serialize) -> Self {
         Self { method: Method::POST, body: Some(json(body)), ..Self::get(path) }
     }
 
     /// Creates a POST request that uploads a file.
-    pub(super) fn upload(path: &'a [&'a str], content_type: &str, bytes: Vec<u8>) -> Self {
+    pub(super) fn upload(path: &[&str], content_type: &str, bytes: Vec<u8>) -> Self {
         let call = Self { method: Method::POST, bytes: Some(bytes.into()), ..Self::get(path) };
         call.header("content-type", Some(content_type)).with_long_timeout()
     }
@@ -106,12 +117,12 @@ impl<'a> Call<'a> {
     }
 
     /// Creates a PATCH request.
-    pub(super) fn patch(path: &'a [&'a str], body: &impl Serialize) -> Self {
+    pub(super) fn patch(path: &[&str], body: &impl Serialize) -> Self {
         Self { method: Method::PATCH, body: Some(json(body)), ..Self::get(path) }
     }
 
     /// Creates a PUT request.
-    pub(super) fn put(path: &'a [&'a str], body: &impl Serialize) -> Self {
+    pub(super) fn put(path: &[&str], body: &impl Serialize) -> Self {
         Self { method: Method::PUT, body: Some(json(body)), ..Self::get(path) }
     }
 
@@ -126,21 +137,21 @@ impl<'a> Call<'a> {
     }
 
     /// Adds a query parameter if `value` is present.
-    pub(super) fn query(mut self, name: &'a str, value: Option<impl ToString>) -> Self {
-        self.query.extend(value.map(|value| (name, value.to_string())));
+    pub(super) fn query(mut self, name: &str, value: Option<impl ToString>) -> Self {
+        self.query.extend(value.map(|value| (name.to_owned(), value.to_string())));
         self
     }
 
     fn url(&self, endpoint: &Url) -> Url {
         let mut url = endpoint.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
-            let is_open = self.path.first().is_some_and(|first| NON_ADMIN_ROUTES.contains(first));
-            let root: &[&str] = match self.path {
-                ["v1", ..] => &[],
+            let is_open = self.path.first().is_some_and(|first| NON_ADMIN_ROUTES.contains(&first.as_str()));
+            let root: &[&str] = match self.path.first().map(String::as_str) {
+                Some("v1") => &[],
                 _ if is_open => &["api", "v1"],
                 _ => &["api", "v1", "admin"],
             };
-            segments.pop_if_empty().extend(root).extend(self.path);
+            segments.pop_if_empty().extend(root).extend(&self.path);
         }
         if !self.query.is_empty() {
             url.query_pairs_mut().extend_pairs(&self.query);
@@ -205,8 +216,24 @@ impl Client {
         (Self { kept: Some(kept.clone()), ..self.clone() }, kept)
     }
 
+    /// Sends a request to an admin endpoint.
+    pub(super) async fn call<R: DeserializeOwned>(&self, request: Request<R>) -> Result<Response<R>, Failure> {
+        decode(self.json(request.into()).await?)
+    }
+
+    /// Sends a request that can take minutes, such as one that scans many usage records.
+    pub(super) async fn call_slow<R: DeserializeOwned>(&self, request: Request<R>) -> Result<Response<R>, Failure> {
+        decode(self.json(Call::from(request).with_long_timeout()).await?)
+    }
+
+    /// Fetches the items of all pages of a list.
+    pub(super) async fn list<P: Page>(&self, request: Request<P>) -> Result<Vec<Response<P::Item>>, Failure> {
+        let call = Call::from(request);
+        self.pages(P::ITEMS, || call.clone()).await?.into_iter().map(decode).collect()
+    }
+
     /// Fetches all pages of a list. Each page contains its items in the field `name`.
-    pub(super) async fn pages<'a>(&self, name: &str, call: impl Fn() -> Call<'a>) -> Result<Vec<Value>, Failure> {
+    pub(super) async fn pages(&self, name: &str, call: impl Fn() -> Call) -> Result<Vec<Value>, Failure> {
         let (mut all, mut after): (Vec<Value>, Option<String>) = (Vec::new(), None);
         loop {
             let mut page: Value = self.json(call().query("after", after)).await?;
@@ -222,9 +249,9 @@ impl Client {
     }
 
     /// Sends a request and parses the response as JSON.
-    pub(super) async fn json<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, Failure> {
+    pub(super) async fn json<T: DeserializeOwned>(&self, call: Call) -> Result<T, Failure> {
         let writes = call.is_mutating();
-        let path = call.path;
+        let path = call.path.clone();
         let within = self.timeout.max(call.patience);
         let answer = tokio::time::timeout(within, async {
             let answer = self.send(call).await?;
@@ -232,7 +259,7 @@ impl Client {
         });
         let body = match answer.await.unwrap_or_else(|_| Err(timeout_error(within, writes))) {
             Err(Failure::Refused(said)) if said.ends_with(" not found") || said.contains(" was not found. Run ") => {
-                return Err(Failure::Refused(Box::pin(self.not_found(path, said)).await));
+                return Err(Failure::Refused(Box::pin(self.not_found(&path, said)).await));
             }
             answer => answer?,
         };
@@ -241,8 +268,9 @@ impl Client {
     }
 
     /// Returns the "not found" message, with the closest existing name as a suggestion.
-    async fn not_found(&self, path: &[&str], said: String) -> String {
-        let (list, name) = match path {
+    async fn not_found(&self, path: &[String], said: String) -> String {
+        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        let (list, name) = match path.as_slice() {
             [list @ ("keys" | "users" | "teams"), name, ..] => ((*list).to_owned(), *name),
             ["quotas", scope, ..] => match scope.split_once(':') {
                 Some((kind, name)) => (format!("{kind}s"), name),
@@ -261,7 +289,7 @@ impl Client {
     }
 
     /// Sends a request and returns the response so that its body can be streamed.
-    pub(super) async fn stream(&self, call: Call<'_>) -> Result<Response, Failure> {
+    pub(super) async fn stream(&self, call: Call) -> Result<reqwest::Response, Failure> {
         let answer = tokio::time::timeout(self.timeout, self.send(call)).await;
         answer.unwrap_or_else(|_| Err(timeout_error(self.timeout, false)))
     }
@@ -290,7 +318,7 @@ impl Client {
     ///
     /// A node may be unable to handle it because it is partitioned from the cluster. A request that may have been
     /// applied is never resent.
-    async fn send(&self, call: Call<'_>) -> Result<Response, Failure> {
+    async fn send(&self, call: Call) -> Result<reqwest::Response, Failure> {
         if let Some(kept) = self.kept.as_ref().filter(|_| call.method != Method::GET) {
             let path: String = call.path.iter().map(|part| format!("/{}", part.replace('%', "%25"))).collect();
             kept.get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
@@ -335,6 +363,10 @@ impl Client {
              specify another address."
         )))
     }
+}
+
+fn decode<R: DeserializeOwned>(json: Value) -> Result<Response<R>, Failure> {
+    json.try_into().map_err(|error| Failure::unexpected_response(&error))
 }
 
 fn timeout_error(after: Duration, writes: bool) -> Failure {

@@ -189,7 +189,7 @@ pub(super) fn node_state(status: &ClusterStatus, node: &ClusterNode) -> &'static
     }
 }
 
-async fn apply_change(context: &Context, call: Call<'_>) -> Result<(), Failure> {
+async fn apply_change(context: &Context, call: Call) -> Result<(), Failure> {
     let status: ClusterStatus = context.client.json(call).await?;
     context.output.show(&status, show)
 }

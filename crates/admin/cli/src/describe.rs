@@ -65,6 +65,17 @@ pub(super) fn scope(row: &Value) -> String {
 }
 
 /// Formats the limits of a key, user or team for one table cell. Burst limits appear only in `show`.
+pub(super) fn limits_cell(limits: &admin_api::Limits) -> String {
+    let rates = LIMITS.iter().filter(|row| row.quota().is_none() && !row.unit.is_empty());
+    let format = |row: &store::identity::LimitRow| {
+        let value = limits.get(row.name).filter(|value| *value > 0)?;
+        Some(format!("{} {}", amount(row.name, &value.into()), row.unit))
+    };
+    let set: Vec<String> = rates.chain(quota_rows()).filter_map(format).collect();
+    if set.is_empty() { "-".to_owned() } else { set.join(", ") }
+}
+
+/// Formats the limits of a key, user or team for one table cell. Burst limits appear only in `show`.
 pub(super) fn limits(row: &Value) -> String {
     let rates = LIMITS.iter().filter(|limit| limit.quota().is_none() && !limit.unit.is_empty());
     let set = rates.chain(quota_rows()).filter(|limit| row[limit.name].as_u64().is_some_and(|value| value > 0));

@@ -1,5 +1,6 @@
 //! The limit options that keys, users and teams share.
 
+use admin_api::{LimitsUpdate, Patch};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
 use serde::ser::SerializeMap;
@@ -46,6 +47,25 @@ impl FromArgMatches for Limits {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
+    }
+}
+
+impl From<&Limits> for LimitsUpdate {
+    fn from(limits: &Limits) -> Self {
+        let value = |name: &str| limits.values.iter().find(|(given, _)| *given == name).map(|(_, value)| *value);
+        let soft = limits.soft.iter().filter(|name| !name.is_empty()).map(|&name| name.to_owned());
+        let time_zone = limits.time_zone.clone().map(|zone| if zone == "none" { String::new() } else { zone });
+        Self {
+            soft_quotas: Patch::set_if_some((!limits.soft.is_empty()).then(|| soft.collect())),
+            time_zone: Patch::set_if_some(time_zone),
+            ..Self::from_fn(value)
+        }
+    }
+}
+
+impl From<&Quotas> for LimitsUpdate {
+    fn from(quotas: &Quotas) -> Self {
+        Self::from(&quotas.0)
     }
 }
 

@@ -39,6 +39,11 @@ impl Output {
         notes.try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
     }
 
+    /// Prints the notes of a response, which flag applied changes that may be mistakes.
+    pub(super) fn print_notes(&self, notes: &[String]) -> Result<(), Failure> {
+        notes.iter().try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
+    }
+
     /// Prints a progress message to standard error if the output is human-readable.
     pub(super) fn progress(&self, text: &str) -> Result<(), Failure> {
         if self.is_table() { writeln!(std::io::stderr(), "{text}").map_err(Failure::io) } else { Ok(()) }
@@ -88,6 +93,16 @@ pub(super) fn cell(value: &Value) -> String {
         Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
+}
+
+/// Formats optional text or a timestamp for a table cell. Missing or empty text is shown as a dash.
+pub(super) fn text_cell<'a>(text: impl Into<Option<&'a str>>) -> String {
+    text.into().filter(|text| !text.is_empty()).map_or_else(|| "-".to_owned(), time_text)
+}
+
+/// Formats a list for a table cell. An empty list is shown as a dash.
+pub(super) fn list_cell(items: &[String]) -> String {
+    text_cell(sanitize(&items.join(",")).as_str())
 }
 
 /// Replaces control characters, so that client-supplied text cannot control the terminal.

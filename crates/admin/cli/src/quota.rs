@@ -121,7 +121,7 @@ fn delta(quota: &LimitRow, by: &str) -> Result<i64, Failure> {
     size.map(|size| sign * size).ok_or_else(wrong)
 }
 
-async fn show(context: &Context, call: Call<'_>) -> Result<(), Failure> {
+async fn show(context: &Context, call: Call) -> Result<(), Failure> {
     let shown: Value = context.client.json(call).await?;
     context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))?;
     context.output.notes(&shown)

@@ -25,25 +25,37 @@ pub(super) struct TimeRangeArgs {
 }
 
 impl TimeRangeArgs {
+    /// Returns the time range as request fields.
+    pub(super) fn fields(&self) -> admin_api::TimeRange {
+        let last_s = self.last.map(|last| last.as_secs());
+        admin_api::TimeRange { last_s, from: self.from.clone(), to: self.to.clone() }
+    }
+
     /// Returns the time range as request body fields.
     pub(super) fn body(&self) -> Value {
         json!({ "last_s": self.last.map(|last| last.as_secs()), "from": self.from, "to": self.to })
     }
 
     /// Adds the time range to a request as query parameters.
-    pub(super) fn add_to_query<'a>(&self, call: Call<'a>) -> Call<'a> {
+    pub(super) fn add_to_query(&self, call: Call) -> Call {
         call.query("last_s", self.last.map(|last| last.as_secs()))
             .query("from", self.from.as_ref())
             .query("to", self.to.as_ref())
     }
 }
 
-/// Sends a request and shows a spinner while waiting.
-pub(super) async fn send_with_spinner(
+/// Sends a slow request and shows a spinner while waiting.
+pub(super) async fn call_with_spinner<R: serde::de::DeserializeOwned>(
     context: &Context,
-    call: Call<'_>,
+    request: admin_api::Request<R>,
     doing: &'static str,
-) -> Result<Value, Failure> {
+) -> Result<admin_api::Response<R>, Failure> {
+    let json = send_with_spinner(context, request.into(), doing).await?;
+    json.try_into().map_err(|error| Failure::unexpected_response(&error))
+}
+
+/// Sends a request and shows a spinner while waiting.
+pub(super) async fn send_with_spinner(context: &Context, call: Call, doing: &'static str) -> Result<Value, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
     // An invalid template only affects the appearance.
     bar.set_style(

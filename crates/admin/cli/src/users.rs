@@ -408,7 +408,7 @@ fn body(name: Option<String>, texts: [(&str, Option<String>); 2], version: Optio
     body
 }
 
-async fn show(context: &Context, call: Call<'_>) -> Result<(), Failure> {
+async fn show(context: &Context, call: Call) -> Result<(), Failure> {
     let shown: Value = context.client.json(call).await?;
     context.output.show(&shown, render_fields)?;
     context.output.notes(&shown)

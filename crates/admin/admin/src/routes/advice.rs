@@ -33,7 +33,7 @@ const DAILY_THRESHOLD_TENTHS: u64 = 8;
 pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::from_query(request.uri())?;
     let most = fields.unsigned("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = relative_time::read_range(&admin, &mut fields, Some(DEFAULT_DAYS))?;
+    let time = relative_time::read_range(&admin, &fields.time_range()?, Some(DEFAULT_DAYS))?;
     fields.finish()?;
     let today = admin.replays.current_limits();
     let watched = [Scenario { is_watched: true, ..Scenario::default() }];

@@ -1,32 +1,33 @@
 //! `/api/v1/admin/alerts/test`: tests whether alerts reach the configured recipients.
 
 use super::Admin;
-use crate::error::json;
+use super::handler::{Input, Outcome, Reply};
+use admin_api::diagnostics::alerts::{AlertDelivery, AlertTest};
 use axum::extract::State;
-use axum::response::Response;
-use engine::webhook::Webhook;
-use http::StatusCode;
-use serde_json::{Value, json as value};
+use serde_json::json;
 
 /// Sends one test alert and one heartbeat from this node.
-pub(super) async fn test(State(admin): State<Admin>) -> Response {
+pub(super) async fn test(State(admin): State<Admin>, _: Input) -> Outcome<AlertTest> {
     let webhook = admin.app.webhook.as_ref();
     let id = format!("{:016x}", getrandom::u64().unwrap_or_default());
-    let alert = value!({ "id": id, "type": "test", "what": "Test alert: your webhook is working." });
+    let alert = json!({ "id": id, "type": "test", "what": "Test alert: your webhook is working." });
     let alerts = match webhook.filter(|webhook| webhook.has_alert_url()) {
-        Some(webhook) => outcome(webhook.send(&alert).await),
-        None => value!({ "state": "not_set" }),
+        Some(webhook) => Some(webhook.send(&alert).await),
+        None => None,
     };
     let heartbeat = match webhook.filter(|webhook| webhook.has_heartbeat_url()) {
-        Some(webhook) => outcome(Webhook::send_heartbeat(webhook).await),
-        None => value!({ "state": "not_set" }),
+        Some(webhook) => Some(webhook.send_heartbeat().await),
+        None => None,
     };
-    json(StatusCode::OK, &value!({ "alerts": alerts, "heartbeat": heartbeat }))
+    Ok(Reply::ok(&AlertTest { alerts: delivery(alerts), heartbeat: delivery(heartbeat) }))
 }
 
-fn outcome(outcome: Result<(), String>) -> Value {
-    match outcome {
-        Ok(()) => value!({ "state": "taken" }),
-        Err(cause) => value!({ "state": "failed", "cause": cause }),
-    }
+/// Describes the result of sending a message. `None` means that the message has no recipient.
+fn delivery(result: Option<Result<(), String>>) -> AlertDelivery {
+    let state = match result {
+        None => "not_set",
+        Some(Ok(())) => "taken",
+        Some(Err(_)) => "failed",
+    };
+    AlertDelivery { state: state.to_owned(), cause: result.and_then(Result::err) }
 }

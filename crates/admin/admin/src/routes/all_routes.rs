@@ -60,6 +60,11 @@ fn user_routes() -> Vec<Route> {
     ]
 }
 
+/// Returns the admin routes and the routes for users.
+pub(super) fn operator_routes() -> Vec<Route> {
+    route_table::routes().into_iter().chain(user_routes()).collect()
+}
+
 /// Returns the roles that have access to at least one admin route.
 fn admin_route_roles() -> Vec<Role> {
     Role::ALL.into_iter().filter(|role| *role != Role::GatewayUser).collect()
@@ -183,7 +188,7 @@ const CONSOLE_ROUTES: [(&str, &str); 5] = [
 
 /// Returns every route of a node with its rule. A model route appears once, under `/v1`.
 pub fn route_rules() -> Vec<RouteRule> {
-    let operator = route_table::routes().into_iter().chain(user_routes()).map(|route| {
+    let operator = operator_routes().into_iter().map(|route| {
         let requirement = match route.access() {
             Access::Public => Requirement::None,
             Access::AnyKey => Requirement::Credential("Any key or token"),

@@ -72,7 +72,7 @@ pub(super) async fn explain_own(
 async fn explain_for(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Response, AdminError> {
     let id = fields.text("id")?;
     let key = fields.text("key")?;
-    let at = relative_time::read_instant(admin, &mut fields, "at")?;
+    let at = relative_time::read_instant(admin, fields.text("at")?.as_deref(), "at")?;
     fields.finish()?;
     let (story, around) = match id {
         Some(_) if key.is_some() || at.is_some() => {

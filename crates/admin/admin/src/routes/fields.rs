@@ -1,5 +1,6 @@
 //! Parses admin requests field by field, so that every error identifies its field.
 
+use super::validation::sanitize_name;
 use crate::error::AdminError;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Query};
@@ -34,7 +35,11 @@ impl<S: Send + Sync> FromRequestParts<S> for PathName {
 
 /// Returns the version that a change expects, from the `If-Match` header or the `version` field.
 pub(super) fn version(fields: &mut Fields, headers: &HeaderMap) -> Result<Option<u64>, AdminError> {
-    let given = fields.unsigned("version", LIMIT_MAX)?;
+    expected_version(fields.unsigned("version", LIMIT_MAX)?, headers)
+}
+
+/// Returns the version that a change expects. The `If-Match` header overrides the `version` field.
+pub(super) fn expected_version(given: Option<u64>, headers: &HeaderMap) -> Result<Option<u64>, AdminError> {
     let Some(header) = headers.get(IF_MATCH) else { return Ok(given) };
     let text = header.to_str().map(|text| text.trim().trim_matches('"')).unwrap_or_default();
     text.parse()
@@ -44,9 +49,13 @@ pub(super) fn version(fields: &mut Fields, headers: &HeaderMap) -> Result<Option
 
 /// Reads an optional date without a time.
 pub(super) fn day(fields: &mut Fields, field: &str) -> Result<Option<Date>, AdminError> {
-    let Some(text) = fields.text(field)? else { return Ok(None) };
-    let day = Date::parse(&text, format_description!("[year]-[month]-[day]"));
-    day.map(Some).map_err(|_| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
+    fields.text(field)?.map(|text| parse_day(field, &text)).transpose()
+}
+
+/// Parses a date without a time.
+pub(super) fn parse_day(field: &str, text: &str) -> Result<Date, AdminError> {
+    let day = Date::parse(text, format_description!("[year]-[month]-[day]"));
+    day.map_err(|_| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
 }
 
 /// Reads a complete body. For an oversized body, stops at the limit and returns an error that names the field that
@@ -99,11 +108,6 @@ fn last_field(bytes: &[u8]) -> Option<String> {
     field.map(|field| sanitize_name(&field))
 }
 
-/// Sanitizes and truncates a field name so that it is safe to include in an error message.
-fn sanitize_name(field: &str) -> String {
-    field.chars().filter(|c| !c.is_control()).take(64).collect()
-}
-
 /// The fields of a request that have not been read yet.
 pub(super) struct Fields(Map<String, Value>);
 
@@ -123,7 +127,31 @@ impl Fields {
         Self::read(&read_up_to(body, most).await?)
     }
 
-    fn read(bytes: &[u8]) -> Result<Self, AdminError> {
+    /// Reads the fields of a period.
+    pub(super) fn period(&mut self) -> Result<admin_api::Period, AdminError> {
+        Ok(admin_api::Period {
+            from: self.text("from")?,
+            to: self.text("to")?,
+            month: self.text("month")?,
+            through: self.text("through")?,
+        })
+    }
+
+    /// Reads the fields of a time range.
+    pub(super) fn time_range(&mut self) -> Result<admin_api::TimeRange, AdminError> {
+        Ok(admin_api::TimeRange {
+            last_s: self.unsigned("last_s", 3_660 * 86_400)?,
+            from: self.text("from")?,
+            to: self.text("to")?,
+        })
+    }
+
+    /// Returns the unread fields.
+    pub(super) fn into_object(self) -> Map<String, Value> {
+        self.0
+    }
+
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, AdminError> {
         if let Err(error) = shape::check(Input::Admin, bytes) {
             return Err(AdminError::invalid("body", error.to_string()));
         }

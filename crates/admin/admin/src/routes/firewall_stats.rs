@@ -29,8 +29,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::from_query(request.uri())?;
     let calendar = &admin.quotas.calendar;
-    let since = bound(&mut fields, "since", calendar)?;
-    let until = bound(&mut fields, "until", calendar)?;
+    let since = bound(fields.text("since")?.as_deref(), "since", calendar)?;
+    let until = bound(fields.text("until")?.as_deref(), "until", calendar)?;
     let by = match fields.text("by")?.as_deref() {
         None => None,
         Some("key") => Some(MatchGrouping::Key),

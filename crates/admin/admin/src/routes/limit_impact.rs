@@ -130,7 +130,7 @@ async fn apply_refund(
 async fn read(admin: &Admin, mut fields: Fields) -> Result<(Repair, Vec<Repair>), AdminError> {
     let limit = fields.text("limit")?;
     let key = fields.text("key")?;
-    let time = relative_time::read_range(admin, &mut fields, None)?;
+    let time = relative_time::read_range(admin, &fields.time_range()?, None)?;
     fields.finish()?;
     let limit = limit.ok_or_else(|| {
         AdminError::invalid(

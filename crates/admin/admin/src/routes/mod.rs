@@ -10,7 +10,6 @@ mod batches;
 mod builtin_prices;
 mod caches;
 mod cluster;
-mod cluster_routes;
 mod config;
 mod corrections;
 mod database;
@@ -23,9 +22,11 @@ mod fields;
 mod firewall;
 mod firewall_stats;
 mod focus_export;
+mod handler;
 mod invoices;
 mod key_grants;
 mod keys;
+pub(crate) mod limit_fields;
 mod limit_impact;
 mod litellm;
 mod marketplace;
@@ -59,6 +60,7 @@ mod time_rules;
 mod unpriced;
 mod usage;
 mod usage_report;
+mod validation;
 
 pub use all_routes::{Requirement, RouteRule, paths_without_rule, route_rules, router};
 

@@ -1,85 +1,163 @@
-//! `/api/v1/openapi.json`: the route table as an OpenAPI document.
+//! `/api/v1/openapi.json`: the OpenAPI document, derived from the route table and the types in `admin_api`.
 
-use super::route::{ADMIN_PREFIX, Kind, Route};
-use super::route_table::routes;
+#[cfg(test)]
+mod tests;
+
+use super::route::{Access, Contract, Route};
 use crate::error::json;
+use admin_api::{ErrorResponse, JsonObject, Tag};
 use axum::response::Response;
 use http::StatusCode;
-use serde_json::{Map, Value, json as value};
+use schemars::generate::{SchemaGenerator, SchemaSettings};
+use schemars::transform::RecursiveTransform;
+use serde_json::{Value, json};
+use std::sync::LazyLock;
 use store::identity::Role;
 
+const SCHEMAS_PATH: &str = "/components/schemas";
+
 pub(super) async fn serve() -> Response {
-    json(StatusCode::OK, &document())
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
+    json(StatusCode::OK, &*DOCUMENT)
 }
 
-/// Builds the OpenAPI document from the route table.
+/// Returns the routes that the document describes, in the order of the route table.
+fn documented_routes() -> Vec<(Route, Contract)> {
+    let routes = super::all_routes::operator_routes().into_iter();
+    routes.filter_map(|route| route.contract.map(|contract| (route, contract))).collect()
+}
+
+/// Builds the OpenAPI document.
 pub(super) fn document() -> Value {
-    let mut paths = Map::new();
-    for route in routes() {
-        let path = format!("{ADMIN_PREFIX}{}", route.path.replace("{*", "{"));
-        let item = paths.entry(path).or_insert_with(|| value!({}));
-        item[route.method] = operation(&route);
+    // The defaults of response fields only help clients to read older responses. They say nothing about the API.
+    let remove_defaults = RecursiveTransform(|schema: &mut schemars::Schema| drop(schema.remove("default")));
+    let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS_PATH.into());
+    let mut responses = settings.for_serialize().with_transform(remove_defaults).into_generator();
+    let mut requests = JsonObject::new();
+    let mut paths = json!({});
+    let mut tags: Vec<Tag> = Vec::new();
+    for (route, contract) in documented_routes() {
+        let path = route.full_path().replace("{*", "{");
+        paths[path][route.method] = operation(&route, &contract, &mut responses, &mut requests);
+        if !tags.contains(&contract.operation.tag) {
+            tags.push(contract.operation.tag);
+        }
     }
-    value!({
+    let mut schemas = responses.take_definitions(true);
+    for (name, schema) in requests {
+        assert!(schemas.insert(name.clone(), schema).is_none(), "a request and a response are both named {name}");
+    }
+    json!({
         "openapi": "3.1.0",
         "info": { "title": "Tokligence Gateway admin API", "version": env!("CARGO_PKG_VERSION") },
+        "tags": tags.iter().map(|tag| json!({ "name": tag.name, "description": tag.description })).collect::<Value>(),
         "paths": paths,
         "security": [{ "admin_key": [] }],
         "components": {
             "securitySchemes": { "admin_key": { "type": "http", "scheme": "bearer" } },
-            "schemas": { "Error": {
-                "type": "object",
-                "properties": { "error": { "type": "object", "required": ["code", "message"], "properties": {
-                    "code": { "type": "string" }, "message": { "type": "string" }, "field": { "type": "string" },
-                } } },
-            } },
+            "schemas": schemas,
         },
     })
 }
 
-fn operation(route: &Route) -> Value {
-    let of_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let mut parameters: Vec<Value> = of_path
-        .map(|name| value!({ "name": name.trim_start_matches('*'), "in": "path", "required": true, "schema": schema(Kind::Text) }))
-        .collect();
-    parameters.extend(
-        route.query.iter().map(|(name, kind)| value!({ "name": name, "in": "query", "schema": schema(*kind) })),
-    );
-    if route.method == "post" {
-        parameters.push(value!({ "name": "Idempotency-Key", "in": "header", "schema": schema(Kind::Text) }));
+fn operation(route: &Route, contract: &Contract, responses: &mut SchemaGenerator, requests: &mut JsonObject) -> Value {
+    let mut content = JsonObject::new();
+    for &media_type in contract.operation.media_types {
+        let schema = match media_type {
+            "application/json" => (contract.response)(responses).to_value(),
+            text if text.starts_with("text/") => json!({ "type": "string" }),
+            _ => json!({ "type": "string", "format": "binary" }),
+        };
+        content.insert(media_type.to_owned(), json!({ "schema": schema }));
     }
-    if route.body.iter().any(|(field, _)| *field == "version") {
-        parameters.push(value!({ "name": "If-Match", "in": "header", "schema": schema(Kind::Text) }));
-    }
-    let mut operation = value!({
+    let error = json!({ "application/json": { "schema": responses.subschema_for::<ErrorResponse>() } });
+    let mut operation = json!({
+        "operationId": contract.operation.id,
+        "tags": [contract.operation.tag.name],
         "summary": route.summary,
-        "parameters": parameters,
-        "x-role": route.role.as_str(),
-        "x-roles": route.allowed_roles().into_iter().map(Role::as_str).collect::<Vec<_>>(),
+        "description": format!("{} {}", contract.operation.description, describe_access(&route.access())).trim(),
+        "parameters": parameters(route, contract),
         "responses": {
-            "2XX": { "description": "done", "content": { "application/json": {} } },
-            "default": { "description": "refused", "content": { "application/json": {
-                "schema": { "$ref": "#/components/schemas/Error" },
-            } } },
+            "2XX": { "description": "The request succeeded.", "content": content },
+            "default": { "description": "The request failed.", "content": error },
         },
     });
-    if !route.body.is_empty() {
-        let fields: Map<String, Value> =
-            route.body.iter().map(|(name, kind)| ((*name).to_owned(), schema(*kind))).collect();
-        let body = value!({ "type": "object", "properties": fields, "additionalProperties": false });
-        operation["requestBody"] = value!({ "content": { "application/json": { "schema": body } } });
+    match route.access() {
+        Access::Public => operation["security"] = json!([]),
+        Access::Roles(roles) => {
+            operation["x-role"] = route.role.as_str().into();
+            operation["x-roles"] = roles.into_iter().map(Role::as_str).collect();
+        }
+        Access::AnyKey | Access::OwnScope | Access::SignIn => {}
+    }
+    if !route.body_fields().is_empty() {
+        let name = (contract.body_name)();
+        let mut schema = Value::clone(&(contract.body)());
+        schema["additionalProperties"] = false.into();
+        let earlier = requests.insert(name.to_string(), schema.clone());
+        assert!(earlier.is_none_or(|earlier| earlier == schema), "two request types are named {name}");
+        let reference = json!({ "$ref": format!("#{SCHEMAS_PATH}/{name}") });
+        operation["requestBody"] =
+            json!({ "required": true, "content": { "application/json": { "schema": reference } } });
     }
     operation
 }
 
-fn schema(kind: Kind) -> Value {
-    match kind {
-        Kind::Text => value!({ "type": "string" }),
-        Kind::Whole => value!({ "type": "integer", "minimum": 0 }),
-        Kind::Signed => value!({ "type": "integer" }),
-        Kind::Flag => value!({ "type": "boolean" }),
-        Kind::Objects => value!({ "type": "array", "items": { "type": "object" } }),
-        Kind::Table => value!({ "type": "object" }),
-        Kind::Texts => value!({ "type": "array", "items": { "type": "string" } }),
+fn describe_access(access: &Access) -> String {
+    match access {
+        Access::Public => "No credential is required.".to_owned(),
+        Access::AnyKey => "Any API key or SSO token can call this endpoint.".to_owned(),
+        Access::OwnScope => "This endpoint requires an SSO session, or an API key with the `own` scope.".to_owned(),
+        Access::SignIn => "This endpoint requires an SSO session.".to_owned(),
+        Access::Roles(roles) => {
+            let names: Vec<_> = roles.iter().map(|role| format!("`{}`", role.as_str())).collect();
+            format!("Allowed roles: {}.", names.join(", "))
+        }
+    }
+}
+
+fn parameters(route: &Route, contract: &Contract) -> Vec<Value> {
+    let text = |name: &str, place: &str, description: &str| {
+        let schema = json!({ "type": "string" });
+        json!({ "name": name, "in": place, "required": place == "path", "description": description, "schema": schema })
+    };
+    let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let in_path = in_path.map(|name| name.trim_start_matches('*'));
+    let mut parameters: Vec<Value> = in_path.map(|name| text(name, "path", describe_path_parameter(name))).collect();
+    let query = (contract.query)();
+    for (name, schema) in query["properties"].as_object().into_iter().flatten() {
+        let is_required = query["required"].as_array().is_some_and(|names| names.iter().any(|other| other == name));
+        let description = &schema["description"];
+        parameters.push(
+            json!({ "name": name, "in": "query", "required": is_required, "description": description, "schema": schema }),
+        );
+    }
+    if route.method == "post" {
+        let description = "A unique value that makes it safe to retry an operation that supports idempotent requests.";
+        parameters.push(text("Idempotency-Key", "header", description));
+    }
+    if route.body_fields().contains_key("version") {
+        parameters.push(text("If-Match", "header", "An alternative to the `version` field."));
+    }
+    parameters
+}
+
+fn describe_path_parameter(name: &str) -> &'static str {
+    match name {
+        "key" => "The API key's name, ID or prefix.",
+        "user" => "The user's name, ID or email address.",
+        "team" => "The team's name or ID.",
+        "scope" => "The type and the name or ID of a key, user or team, e.g. `team:research`.",
+        "profile" => "The limit profile's name.",
+        "model" | "pool" => "The model's name.",
+        "alias" => "The alias's name.",
+        "target" => "The target's name.",
+        "rule" => "The rule's name.",
+        "session" => "The session's ID or name.",
+        "batch" => "The batch ID.",
+        "request" => "The request ID.",
+        "index" => "An index in the event log, or a time.",
+        "id" => "The node ID.",
+        other => unreachable!("the path parameter {other} needs a description"),
     }
 }

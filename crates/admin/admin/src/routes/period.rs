@@ -1,21 +1,20 @@
 //! Parses the `from` and `to` of a request in human-friendly formats. Days, and times without a zone, are in the time
 //! zone of the quotas.
 
-use super::fields::Fields;
 use crate::error::AdminError;
 use gateway_config::calendar::Calendar;
 use jiff::civil::{Date, DateTime, time};
 use jiff::{Timestamp, ToSpan};
 use store::usage::{Bound, Period};
 
-/// Reads the period for which records are requested.
-pub(super) fn period(fields: &mut Fields, calendar: &Calendar) -> Result<Period, AdminError> {
+/// Parses the period for which records are requested.
+pub(super) fn period(fields: &admin_api::Period, calendar: &Calendar) -> Result<Period, AdminError> {
     let all = Period::default();
-    let from = bound(fields, "from", calendar)?;
-    let to = bound(fields, "to", calendar)?;
-    let month = calendar_range(fields, "month", calendar, "must be a month, e.g. 2026-12")?;
+    let from = bound(fields.from.as_deref(), "from", calendar)?;
+    let to = bound(fields.to.as_deref(), "to", calendar)?;
+    let month = calendar_range(fields.month.as_deref(), "month", calendar, "must be a month, e.g. 2026-12")?;
     let through = calendar_range(
-        fields,
+        fields.through.as_deref(),
         "through",
         calendar,
         "must be the last day or month to include, e.g. 2026-12-31 or 2026-12",
@@ -33,14 +32,14 @@ pub(super) fn period(fields: &mut Fields, calendar: &Calendar) -> Result<Period,
     Ok(Period { from: begin, to: month.or(through).map(|(_, end)| end).or(to).unwrap_or(all.to) })
 }
 
-/// Reads a day or a month as a half-open range.
+/// Parses a day or a month as a half-open range.
 fn calendar_range(
-    fields: &mut Fields,
+    text: Option<&str>,
     field: &str,
     calendar: &Calendar,
     problem: &str,
 ) -> Result<Option<(Bound, Bound)>, AdminError> {
-    let Some(text) = fields.text(field)? else { return Ok(None) };
+    let Some(text) = text else { return Ok(None) };
     let text = text.trim();
     let month =
         Date::strptime("%Y-%m-%d", format!("{text}-01")).ok().map(|first| (first, first.checked_add(1.month())));
@@ -53,9 +52,9 @@ fn calendar_range(
     found.map(Some).ok_or_else(|| AdminError::invalid(field, problem))
 }
 
-/// Reads one end of a period, if it is given.
-pub(super) fn bound(fields: &mut Fields, field: &str, calendar: &Calendar) -> Result<Option<Bound>, AdminError> {
-    let Some(text) = fields.text(field)? else { return Ok(None) };
+/// Parses one end of a period, if it is given.
+pub(super) fn bound(text: Option<&str>, field: &str, calendar: &Calendar) -> Result<Option<Bound>, AdminError> {
+    let Some(text) = text else { return Ok(None) };
     let problem = || {
         let format = "Use a date such as 2026-11-23, or a time such as 2026-11-23T10:00:00Z.";
         AdminError::invalid(field, format!("The `{field}` value is not a valid date or time. {format}"))
@@ -63,9 +62,9 @@ pub(super) fn bound(fields: &mut Fields, field: &str, calendar: &Calendar) -> Re
     parse_bound(text.trim(), calendar).map(Some).ok_or_else(problem)
 }
 
-/// Reads a day or a time, if it is given, in microseconds of the wall clock. A day starts at midnight in the calendar's time zone.
-pub(super) fn instant(fields: &mut Fields, field: &str, calendar: &Calendar) -> Result<Option<u64>, AdminError> {
-    Ok(bound(fields, field, calendar)?.map(|bound| bound.wall_us))
+/// Parses a day or a time, if it is given, in microseconds of the wall clock. A day starts at midnight in the calendar's time zone.
+pub(super) fn instant(text: Option<&str>, field: &str, calendar: &Calendar) -> Result<Option<u64>, AdminError> {
+    Ok(bound(text, field, calendar)?.map(|bound| bound.wall_us))
 }
 
 /// Parses a day or a time for every admin route. Text without an offset is in the calendar's time zone.

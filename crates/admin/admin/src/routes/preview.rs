@@ -37,7 +37,7 @@ pub(super) async fn preview(
     let mut fields = Fields::from_body(request.into_body()).await?;
     let asked = fields.objects("changes")?;
     let most = fields.unsigned("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = relative_time::read_range(&admin, &mut fields, Some(DEFAULT_DAYS))?;
+    let time = relative_time::read_range(&admin, &fields.time_range()?, Some(DEFAULT_DAYS))?;
     fields.finish()?;
     if !(1..=CHANGES_MAX).contains(&asked.len()) {
         return Err(AdminError::invalid(

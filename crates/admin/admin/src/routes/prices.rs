@@ -41,7 +41,7 @@ pub(super) async fn set(
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::from_body(request.into_body()).await?;
     let price = read(&mut fields)?;
-    let from = super::period::instant(&mut fields, "from", admin.calendar())?;
+    let from = super::period::instant(fields.text("from")?.as_deref(), "from", admin.calendar())?;
     let is_preview = fields.flag("dry_run")?;
     fields.finish()?;
     let is_past = from.is_some_and(|from| from < wall_us());

@@ -1,7 +1,6 @@
 //! Parses times and time ranges in the informal forms used for recent events, such as `yesterday at 14:10`, `2h ago` or
 //! the last seven days.
 
-use super::fields::Fields;
 use super::{Admin, period};
 use crate::error::AdminError;
 use base::clock::wall_us;
@@ -20,32 +19,32 @@ pub(super) fn zone(admin: &Admin) -> TimeZone {
 }
 
 /// Reads an optional point in time.
-pub(super) fn read_instant(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
-    let Some(text) = fields.text(field)? else { return Ok(None) };
+pub(super) fn read_instant(admin: &Admin, text: Option<&str>, field: &str) -> Result<Option<u64>, AdminError> {
+    let Some(text) = text else { return Ok(None) };
     let wrong = || {
         AdminError::invalid(
             field,
             "The time is not in a recognized format. Use a format such as `14:10`, `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`.",
         )
     };
-    read(&text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
+    read(text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
 }
 
 /// Reads an optional future time. A weekday or a time of day means its first occurrence after `after_us`.
 pub(super) fn read_future(
     admin: &Admin,
-    fields: &mut Fields,
+    text: Option<&str>,
     field: &str,
     after_us: u64,
 ) -> Result<Option<u64>, AdminError> {
-    let Some(text) = fields.text(field)? else { return Ok(None) };
+    let Some(text) = text else { return Ok(None) };
     let wrong = || {
         AdminError::invalid(
             field,
             "The time is not in a recognized format. Use a format such as `22:00`, `tuesday 22:00`, `tomorrow 6am` or `2026-12-29T22:00:00Z`.",
         )
     };
-    parse_future(&text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
+    parse_future(text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
 }
 
 fn parse_future(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_us): (u64, u64)) -> Option<u64> {
@@ -73,7 +72,11 @@ fn parse_future(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after
 
 /// Reads a time range, given as the last `last_s` seconds or as `from` and `to`. The default is the last `days` days.
 /// If `days` is `None`, the range is required.
-pub(super) fn read_range(admin: &Admin, fields: &mut Fields, days: Option<u64>) -> Result<Range<u64>, AdminError> {
+pub(super) fn read_range(
+    admin: &Admin,
+    range: &admin_api::TimeRange,
+    days: Option<u64>,
+) -> Result<Range<u64>, AdminError> {
     if !admin.app.decisions.is_enabled() {
         let problem = "Request history is turned off, because `usage.decisions_days` is 0. To turn it on, set it to \
             14 in the configuration file of every node."
@@ -81,9 +84,9 @@ pub(super) fn read_range(admin: &Admin, fields: &mut Fields, days: Option<u64>) 
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem });
     }
     admin.require_upgrade("request history")?;
-    let last_s = fields.unsigned("last_s", 3_660 * DAY_S)?;
-    let from = read_instant(admin, fields, "from")?;
-    let to = read_instant(admin, fields, "to")?;
+    let last_s = range.last_s;
+    let from = read_instant(admin, range.from.as_deref(), "from")?;
+    let to = read_instant(admin, range.to.as_deref(), "to")?;
     let to = to.unwrap_or(u64::MAX).min(wall_us());
     let from = match (from, last_s, days) {
         (Some(_), Some(_), _) => {

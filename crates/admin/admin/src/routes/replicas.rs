@@ -43,8 +43,8 @@ pub(super) async fn guarantee(
     let team = fields.text("team")?;
     let percent = fields.unsigned("percent", 100)?;
     let now_us = wall_us();
-    let from = relative_time::read_future(&admin, &mut fields, "from", now_us)?;
-    let until = relative_time::read_future(&admin, &mut fields, "until", from.unwrap_or(now_us))?;
+    let from = relative_time::read_future(&admin, fields.text("from")?.as_deref(), "from", now_us)?;
+    let until = relative_time::read_future(&admin, fields.text("until")?.as_deref(), "until", from.unwrap_or(now_us))?;
     fields.finish()?;
     let team = team.ok_or_else(|| AdminError::invalid("team", "is required"))?;
     let percent = percent.ok_or_else(|| {

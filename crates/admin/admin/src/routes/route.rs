@@ -2,11 +2,27 @@
 
 use super::Admin;
 use super::audit::AuditAction;
-use axum::routing::MethodRouter;
+use super::handler::Signature;
+use super::validation::{RequestType, request_schema};
+pub(super) use admin_api::ADMIN_PREFIX;
+use admin_api::{Endpoint, Operation};
+use axum::handler::Handler;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::Value;
+use std::borrow::Cow;
+use std::sync::Arc;
 use store::identity::{LIMITS, Role};
 
-/// The prefix of the admin routes.
-pub(super) const ADMIN_PREFIX: &str = "/api/v1/admin";
+/// An endpoint's description and the functions that return the schemas of its types.
+#[derive(Clone, Copy)]
+pub(super) struct Contract {
+    pub(super) operation: Operation,
+    pub(super) query: fn() -> Arc<Value>,
+    pub(super) body: fn() -> Arc<Value>,
+    pub(super) body_name: fn() -> Cow<'static, str>,
+    pub(super) response: fn(&mut SchemaGenerator) -> Schema,
+}
 
 /// The type of a body field or query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +63,8 @@ pub(super) struct Route {
     user_access: Option<Access>,
     /// The roles that can use the route in addition to admins with `role`.
     also: &'static [Role],
+    /// The endpoint's types. Routes that implement an outside protocol, such as OAuth, have none.
+    pub(super) contract: Option<Contract>,
     pub(super) query: Fields,
     pub(super) body: Fields,
     pub(super) noted: AuditRule,
@@ -80,11 +98,44 @@ pub(super) fn route(
         role,
         user_access: None,
         also: &[],
+        contract: None,
         query: Vec::new(),
         body: Vec::new(),
         noted: AuditRule::After(None),
         is_secret: false,
         handler,
+    }
+}
+
+/// Returns the route that serves `endpoint` with `handler`. By default, it requires the role `gateway_admin`.
+pub(super) fn serve<Q, B, R, H, Arguments, Extractors>(endpoint: Endpoint<Q, B, R>, handler: H) -> Route
+where
+    Q: RequestType,
+    B: RequestType,
+    R: JsonSchema,
+    H: Handler<Arguments, Admin> + Signature<Extractors, Q, B, R>,
+    Arguments: 'static,
+{
+    let operation = endpoint.operation;
+    let contract = Contract {
+        operation,
+        query: request_schema::<Q>,
+        body: request_schema::<B>,
+        body_name: B::schema_name,
+        response: SchemaGenerator::subschema_for::<R>,
+    };
+    let handler = on(method_filter(operation.method), handler);
+    Route { contract: Some(contract), ..route(operation.method, operation.path, operation.summary, handler) }
+}
+
+fn method_filter(method: &str) -> MethodFilter {
+    match method {
+        "get" => MethodFilter::GET,
+        "post" => MethodFilter::POST,
+        "put" => MethodFilter::PUT,
+        "patch" => MethodFilter::PATCH,
+        "delete" => MethodFilter::DELETE,
+        other => unreachable!("no endpoint uses the method {other}"),
     }
 }
 
@@ -108,6 +159,18 @@ impl Route {
     /// Returns the route's absolute path.
     pub(super) fn full_path(&self) -> String {
         if self.user_access.is_some() { self.path.to_owned() } else { format!("{ADMIN_PREFIX}{}", self.path) }
+    }
+
+    /// Replaces the role check with another access rule, for an endpoint outside the admin prefix. Its handler audits its
+    /// own changes.
+    pub(super) fn for_users(self, access: Access) -> Self {
+        Self { user_access: Some(access), ..self.self_audited() }
+    }
+
+    /// Returns the names and schemas of the body's fields.
+    pub(super) fn body_fields(&self) -> admin_api::JsonObject {
+        let schema = self.contract.map(|contract| (contract.body)());
+        schema.and_then(|schema| schema["properties"].as_object().cloned()).unwrap_or_default()
     }
 
     pub(super) fn root_only(self) -> Self {
@@ -178,7 +241,7 @@ impl Route {
             admin: admin.clone(),
             action,
             kind,
-            has_body: !self.body.is_empty() && !self.is_secret,
+            has_body: !(self.body.is_empty() && self.body_fields().is_empty()) && !self.is_secret,
         })
     }
 

@@ -38,7 +38,7 @@ enum Format {
 
 pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::from_query(request.uri())?;
-    let period = period(&mut fields, &admin.quotas.calendar)?;
+    let period = period(&fields.period()?, &admin.quotas.calendar)?;
     let mut query = UsageQuery { period, after: None, limit: PAGE_DEFAULT };
     let after = fields.text("after")?;
     let limit = fields.unsigned("limit", PAGE_MAX.into())?;
@@ -145,7 +145,7 @@ pub(super) async fn summary(
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::from_query(request.uri())?;
     let calendar = admin.quotas.calendar.clone();
-    let period = period(&mut fields, &calendar)?;
+    let period = period(&fields.period()?, &calendar)?;
     let asked = fields.text("by")?;
     let format = fields.text("format")?;
     let is_focus = format.as_deref() == Some("focus");

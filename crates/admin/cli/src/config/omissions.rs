@@ -21,7 +21,7 @@ pub(super) const NOT_INCLUDED: [&str; 8] = [
 const OMITTED_KEY: &str = "# Omitted provider API key: ";
 
 /// Returns the request for the added models, along with the list of API keys that the response omits.
-pub(super) fn request() -> Call<'static> {
+pub(super) fn request() -> Call {
     Call::get(&["config"]).query("omitted_keys", Some("true"))
 }
 

@@ -428,7 +428,7 @@ impl SyncPlanner<'_> {
         let name = fields.text("name")?;
         // The expiry time may already have passed.
         let ends_at = if fields.has("expires_at") {
-            Some(instant(&mut fields, "expires_at", self.admin.calendar())?)
+            Some(instant(fields.text("expires_at")?.as_deref(), "expires_at", self.admin.calendar())?)
         } else {
             None
         };
@@ -455,7 +455,9 @@ fn read_earlier_secrets(admin: &Admin, fields: &mut Fields) -> Result<Vec<(KeyHa
         let text = one.text("sha256")?.unwrap_or_default();
         let mut hash = [0; 32];
         if hex::decode_to_slice(text, &mut hash).is_ok() {
-            earlier.extend(instant(&mut one, "until", admin.calendar())?.map(|until| (KeyHash(hash), until)));
+            earlier.extend(
+                instant(one.text("until")?.as_deref(), "until", admin.calendar())?.map(|until| (KeyHash(hash), until)),
+            );
         }
     }
     Ok(earlier)
@@ -489,7 +491,7 @@ fn differences(
             ("email", Value::String(email)) => email.to_lowercase().into(),
             ("expires_at", Value::String(_)) => {
                 let mut one = Fields::from_object([(field.clone(), value.clone())].into_iter().collect());
-                instant(&mut one, field, calendar).ok().flatten().map(rfc3339).into()
+                instant(one.text(field).ok().flatten().as_deref(), field, calendar).ok().flatten().map(rfc3339).into()
             }
             _ => value.clone(),
         };

@@ -344,7 +344,7 @@ async fn the_openapi_document_lists_every_route_and_field() {
     let document = ask(&fixture, KEY, "GET", "/api/v1/openapi.json", &[], Value::Null).await.body;
     assert_eq!(document, openapi::document());
     let mut operations = 0;
-    for route in route_table::routes() {
+    for route in route_table::routes().into_iter().filter(|route| route.contract.is_some()) {
         let shown = format!("{}{}", crate::routes::route::ADMIN_PREFIX, route.path.replace("{*", "{"));
         let operation = &document["paths"][&shown][route.method];
         assert_eq!(operation["summary"], route.summary);
@@ -362,29 +362,31 @@ async fn the_openapi_document_lists_every_route_and_field() {
         );
         // Every documented field is recognized. A value of the wrong type causes an error that names the field and does
         // not call it unknown.
-        for (field, kind) in &route.body {
+        let fields = route.body_fields();
+        for (field, schema) in &fields {
             for (name, id) in [("key", "keys"), ("user", "users"), ("team", "teams")] {
                 root(&fixture, "POST", &format!("/{id}"), json!({ "name": name })).await;
             }
             let mut body = json!({ "name": "n" });
-            if !route.body.iter().any(|(name, _)| *name == "name") {
+            if !fields.contains_key("name") {
                 body = json!({});
             }
-            body[*field] = if *kind == crate::routes::route::Kind::Table { json!([]) } else { json!({}) };
+            body[field] = if crate::routes::validation::type_name(schema) == "object" { json!([]) } else { json!({}) };
             let answer = ask(&fixture, KEY, &method, &path, &[], body).await;
-            assert_eq!((answer.status, answer.field()), (400, *field), "{method} {path}: {}", answer.body);
+            assert_eq!((answer.status, answer.field()), (400, field.as_str()), "{method} {path}: {}", answer.body);
             assert!(
                 !answer.body["error"]["message"].as_str().unwrap().contains("not a known"),
                 "{method} {path} {field}"
             );
         }
-        if !route.body.is_empty() {
+        if !fields.is_empty() {
             let answer = ask(&fixture, KEY, &method, &path, &[], json!({ "name": "n2", "undocumented": 1 })).await;
             assert_eq!(answer.status, 400, "{method} {path}: {}", answer.body);
         }
     }
-    let documented: usize =
-        document["paths"].as_object().unwrap().values().map(|item| item.as_object().unwrap().len()).sum();
+    let paths = document["paths"].as_object().unwrap().iter();
+    let admin_paths = paths.filter(|(path, _)| path.starts_with(admin_api::ADMIN_PREFIX));
+    let documented: usize = admin_paths.map(|(_, item)| item.as_object().unwrap().len()).sum();
     assert_eq!(documented, operations);
 }
 

@@ -1,13 +1,19 @@
-//! The rows of the route table for telemetry, the marketplace and the cluster.
+//! The routes for the cluster, telemetry and the marketplace.
 
-use super::route::{Kind, Route, route};
-use super::{cluster, marketplace};
+use crate::routes::route::{Kind, Route, route};
+use crate::routes::{cluster, database, events, marketplace};
 use axum::routing::{delete, get, post, put};
 
-/// Returns the routes that end the table in [`super::table`].
 pub(super) fn routes() -> Vec<Route> {
     use Kind::{Flag, Text, Texts, Whole};
     vec![
+        route("get", "/database", "Show which database each node uses", get(database::show)),
+        route("get", "/events", "List or follow the cluster's event log", get(events::list)).query(&[
+            ("from", Whole),
+            ("last", Whole),
+            ("wait_ms", Whole),
+        ]),
+        route("get", "/events/{index}", "Get the cluster state at a log index or time", get(events::ledger_at)),
         route(
             "get",
             "/telemetry",

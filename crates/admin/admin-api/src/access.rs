@@ -1,0 +1,1 @@
+//! Endpoints for API keys, users, teams, limit profiles and sign-in.

@@ -1,0 +1,1 @@
+//! Endpoints for cluster membership, the event log, telemetry and the marketplace.

@@ -1,0 +1,97 @@
+//! The description of an endpoint, which links its method and path to its request and response types.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::marker::PhantomData;
+
+/// The path prefix of the admin endpoints.
+pub const ADMIN_PREFIX: &str = "/api/v1/admin";
+
+/// The query type of an endpoint that has no query parameters.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct NoQuery {}
+
+/// The body type of a request or response that has no JSON fields.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct NoBody {}
+
+/// A group of related endpoints in the OpenAPI document and the manual.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tag {
+    /// The group's title, e.g. `API keys`.
+    pub name: &'static str,
+    /// One or two sentences that describe the group.
+    pub description: &'static str,
+}
+
+/// The parts of an [`Endpoint`] that do not depend on its types.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Operation {
+    /// The HTTP method, in lowercase.
+    pub method: &'static str,
+    /// The path, with parameters in braces. A parameter that starts with `*` can contain slashes.
+    pub path: &'static str,
+    /// Whether `path` is relative to [`ADMIN_PREFIX`].
+    pub is_admin: bool,
+    /// The group that the endpoint belongs to.
+    pub tag: Tag,
+    /// The OpenAPI operation ID. Generated clients use it as a function name, so it must not change after a release.
+    pub id: &'static str,
+    /// A short imperative phrase that describes the endpoint.
+    pub summary: &'static str,
+    /// Further sentences about the endpoint's behavior, or an empty string.
+    pub description: &'static str,
+    /// The media types of a successful response.
+    pub media_types: &'static [&'static str],
+}
+
+impl Operation {
+    /// Returns the absolute path.
+    pub fn full_path(&self) -> String {
+        format!("{}{}", if self.is_admin { ADMIN_PREFIX } else { "" }, self.path)
+    }
+}
+
+/// An endpoint that accepts the query `Q` and the body `B`, and responds with `R`.
+#[derive(Debug)]
+pub struct Endpoint<Q, B, R> {
+    /// The endpoint's method, path and documentation.
+    pub operation: Operation,
+    types: PhantomData<fn(Q, B) -> R>,
+}
+
+impl<Q, B, R> Endpoint<Q, B, R> {
+    /// Defines an endpoint under [`ADMIN_PREFIX`] that responds with JSON.
+    pub const fn new(
+        method: &'static str,
+        path: &'static str,
+        tag: Tag,
+        id: &'static str,
+        summary: &'static str,
+    ) -> Self {
+        let media_types = &["application/json"];
+        let operation = Operation { method, path, is_admin: true, tag, id, summary, description: "", media_types };
+        Self { operation, types: PhantomData }
+    }
+
+    /// Marks the path as absolute, for an endpoint that does not require an admin role.
+    #[must_use]
+    pub const fn absolute(mut self) -> Self {
+        self.operation.is_admin = false;
+        self
+    }
+
+    /// Adds sentences about the endpoint's behavior to its documentation.
+    #[must_use]
+    pub const fn description(mut self, description: &'static str) -> Self {
+        self.operation.description = description;
+        self
+    }
+
+    /// Sets the media types of a successful response. `R` describes only `application/json`.
+    #[must_use]
+    pub const fn media_types(mut self, media_types: &'static [&'static str]) -> Self {
+        self.operation.media_types = media_types;
+        self
+    }
+}

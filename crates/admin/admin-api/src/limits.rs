@@ -1,0 +1,1 @@
+//! Endpoints for model limits, quotas, sessions, schedules, replicas, batches and response caches.

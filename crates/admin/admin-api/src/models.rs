@@ -1,0 +1,1 @@
+//! Endpoints for models, aliases, targets and the configuration.

@@ -1,0 +1,115 @@
+//! A request to an endpoint, independent of the client that sends it.
+
+use crate::endpoint::{Endpoint, NoBody, NoQuery, Operation};
+use crate::field::{JsonObject, to_object};
+use serde::Serialize;
+use serde_json::Value;
+use std::marker::PhantomData;
+
+/// A request whose response has the type `R`.
+#[derive(Debug)]
+pub struct Request<R> {
+    /// The endpoint to call.
+    pub operation: Operation,
+    /// The value of the path parameter.
+    parameter: Option<String>,
+    /// The query parameters, not encoded.
+    pub query: Vec<(String, String)>,
+    /// The JSON body.
+    pub body: Option<JsonObject>,
+    response: PhantomData<fn() -> R>,
+}
+
+impl<Q: Serialize, B: Serialize, R> Endpoint<Q, B, R> {
+    /// Builds a request with a query and a body.
+    pub fn with_query_and_body(&self, query: &Q, body: &B) -> Request<R> {
+        let query = to_object(query).into_iter().filter_map(|(name, value)| match value {
+            Value::Null => None,
+            Value::String(text) => Some((name, text)),
+            other => Some((name, other.to_string())),
+        });
+        let has_body = !matches!(self.operation.method, "get" | "delete");
+        Request {
+            operation: self.operation,
+            parameter: None,
+            query: query.collect(),
+            body: has_body.then(|| to_object(body)),
+            response: PhantomData,
+        }
+    }
+}
+
+impl<Q: Serialize, R> Endpoint<Q, NoBody, R> {
+    /// Builds a request with a query.
+    pub fn with_query(&self, query: &Q) -> Request<R> {
+        self.with_query_and_body(query, &NoBody {})
+    }
+}
+
+impl<B: Serialize, R> Endpoint<NoQuery, B, R> {
+    /// Builds a request with a body.
+    pub fn with_body(&self, body: &B) -> Request<R> {
+        self.with_query_and_body(&NoQuery {}, body)
+    }
+}
+
+impl<Q: Serialize + Default, R> Endpoint<Q, NoBody, R> {
+    /// Builds a request without query parameters or body fields.
+    pub fn request(&self) -> Request<R> {
+        self.with_query(&Q::default())
+    }
+}
+
+impl<R> Request<R> {
+    /// Sets the path parameter, which is the name or ID of the object that the request is about.
+    #[must_use]
+    pub fn at(self, parameter: impl ToString) -> Self {
+        Self { parameter: Some(parameter.to_string()), ..self }
+    }
+
+    /// Returns the segments of the operation's path, with the parameter filled in. The segments are not encoded.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the path has a parameter and [`Self::at`] was not called, or the reverse.
+    pub fn segments(&self) -> Vec<&str> {
+        let path = self.operation.path;
+        assert_eq!(path.contains('{'), self.parameter.is_some(), "wrong number of parameters for {path}");
+        let parameter = self.parameter.as_deref().unwrap_or_default();
+        path.split('/').skip(1).map(|segment| if segment.starts_with('{') { parameter } else { segment }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Patch, Tag};
+    use serde_json::json;
+
+    const TAG: Tag = Tag { name: "Test", description: "" };
+
+    #[derive(Serialize)]
+    struct Fields {
+        find: Option<String>,
+        limit: Option<u64>,
+        #[serde(skip_serializing_if = "Patch::is_keep")]
+        team: Patch<String>,
+        #[serde(skip_serializing_if = "Patch::is_keep")]
+        user: Patch<String>,
+    }
+
+    #[test]
+    fn a_request_contains_its_parameter_query_and_body() {
+        let endpoint = Endpoint::<Fields, Fields, ()>::new("put", "/pools/{*model}/x", TAG, "id", "");
+        let fields = Fields { find: Some("a b".to_owned()), limit: Some(3), team: Patch::Clear, user: Patch::Keep };
+        let request = endpoint.with_query_and_body(&fields, &fields).at("org/model");
+        assert_eq!(request.segments(), ["pools", "org/model", "x"]);
+        assert_eq!(request.query, [("find".to_owned(), "a b".to_owned()), ("limit".to_owned(), "3".to_owned())]);
+        assert_eq!(Value::from(request.body.unwrap()), json!({ "find": "a b", "limit": 3, "team": null }));
+    }
+
+    #[test]
+    fn a_get_request_has_no_body() {
+        assert_eq!(Endpoint::<NoQuery, NoBody, ()>::new("get", "/keys", TAG, "id", "").request().body, None);
+    }
+}

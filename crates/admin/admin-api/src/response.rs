@@ -1,0 +1,79 @@
+//! A response as a client receives it, and the pagination of lists.
+
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+use std::ops::Deref;
+
+/// A parsed response together with its original JSON.
+///
+/// It serializes as the original JSON, so `--output json` includes the fields that a later release has added, and adds
+/// none that an earlier release lacks.
+#[derive(Clone, Debug, Default)]
+pub struct Response<T> {
+    value: T,
+    json: Value,
+}
+
+impl<T> Response<T> {
+    /// Returns the original JSON, for code that displays all fields without naming them.
+    pub fn json(&self) -> &Value {
+        &self.json
+    }
+
+    /// Returns the parsed response.
+    pub fn into_inner(self) -> T {
+        self.value
+    }
+}
+
+impl<T: DeserializeOwned> TryFrom<Value> for Response<T> {
+    type Error = serde_json::Error;
+
+    fn try_from(json: Value) -> Result<Self, Self::Error> {
+        Ok(Self { value: T::deserialize(&json)?, json })
+    }
+}
+
+impl<T> Deref for Response<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> Serialize for Response<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.json.serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Response<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Value::deserialize(deserializer)?.try_into().map_err(D::Error::custom)
+    }
+}
+
+/// One page of a list. A client passes the page's `next` field as the `after` query parameter to get the next page.
+pub trait Page {
+    /// The type of the list's items.
+    type Item: DeserializeOwned;
+    /// The name of the field that contains the items.
+    const ITEMS: &str;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ErrorDetail;
+    use serde_json::json;
+
+    #[test]
+    fn a_response_from_another_release_is_parsed_and_printed_unchanged() {
+        let json = json!({ "code": "invalid", "added_later": 1 });
+        let response = Response::<ErrorDetail>::try_from(json.clone()).unwrap();
+        assert_eq!((response.code.as_str(), response.message.as_str()), ("invalid", ""));
+        assert_eq!(serde_json::to_value(response).unwrap(), json);
+    }
+}

@@ -1,0 +1,132 @@
+//! The limits that keys, users, teams and limit profiles share.
+
+use crate::field::{Dollars, Patch};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Defines [`Limits`] and [`LimitsUpdate`] from one list. `or NAME` adds a request field that takes US dollars.
+macro_rules! define_limits {
+    ($(#[doc = $doc:literal] $name:ident $(or $dollars:ident)?,)*) => {
+        /// The limits of a key, user, team or profile. A limit of 0 means unlimited.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(default)]
+        pub struct Limits {
+            $(#[doc = $doc] pub $name: u64,)*
+            /// The quotas and budgets that only cause a warning when they are exceeded.
+            pub soft_quotas: Vec<String>,
+            /// The time zone in which quotas reset, if it differs from `quotas.time_zone`.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            pub time_zone: Option<String>,
+        }
+
+        /// Changes to limits. An omitted limit keeps its value, and 0 removes the limit.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        pub struct LimitsUpdate {
+            $(
+                #[doc = $doc]
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $name: Option<u64>,
+                $(
+                    #[doc = concat!("An alternative to `", stringify!($name), "`, in US dollars.")]
+                    #[serde(skip_serializing_if = "Option::is_none")]
+                    pub $dollars: Option<Dollars>,
+                )?
+            )*
+            /// The quotas and budgets that only cause a warning when they are exceeded, e.g. `budget_nano_usd`.
+            #[serde(default, skip_serializing_if = "Patch::is_keep")]
+            pub soft_quotas: Patch<Vec<String>>,
+            /// The time zone in which quotas reset, e.g. `Europe/Berlin`. `null` restores the default.
+            #[serde(default, skip_serializing_if = "Patch::is_keep")]
+            pub time_zone: Patch<String>,
+        }
+
+        impl Limits {
+            /// The names of all numeric limits.
+            pub const NAMES: &[&str] = &[$(stringify!($name)),*];
+
+            /// Builds the limits by calling `value` with the name of each numeric limit.
+            pub fn from_fn(value: impl Fn(&str) -> u64, soft_quotas: Vec<String>, time_zone: Option<String>) -> Self {
+                Self { $($name: value(stringify!($name)),)* soft_quotas, time_zone }
+            }
+
+            /// Returns the limit with this name.
+            pub fn get(&self, name: &str) -> Option<u64> {
+                match name {
+                    $(stringify!($name) => Some(self.$name),)*
+                    _ => None,
+                }
+            }
+        }
+
+        impl LimitsUpdate {
+            /// Builds an update of the numeric limits by calling `value` with the name of each.
+            pub fn from_fn(value: impl Fn(&str) -> Option<u64>) -> Self {
+                Self { $($name: value(stringify!($name)),)* ..Self::default() }
+            }
+
+            /// Returns the name of each numeric limit, its new value, and its new value in dollars.
+            pub fn entries(&self) -> Vec<(&'static str, Option<u64>, Option<&Dollars>)> {
+                vec![$((stringify!($name), self.$name, None $(.or(self.$dollars.as_ref()))?)),*]
+            }
+        }
+    };
+}
+
+define_limits! {
+    /// The maximum requests per second. It cannot be combined with `rpm`.
+    rps,
+    /// The maximum requests per minute.
+    rpm,
+    /// The maximum number of requests in a burst.
+    burst_requests,
+    /// The maximum tokens per minute.
+    tpm,
+    /// The maximum number of tokens in a burst.
+    burst_tokens,
+    /// The maximum number of concurrent requests.
+    concurrency,
+    /// The daily token quota.
+    tokens_per_day,
+    /// The monthly budget, in nano-USD.
+    budget_nano_usd or budget_usd,
+    /// The monthly token quota.
+    tokens_per_month,
+    /// The daily budget, in nano-USD.
+    budget_day_nano_usd or budget_day_usd,
+    /// The budget of each agent session, in nano-USD.
+    session_budget_nano_usd or session_budget_usd,
+    /// The token quota of each agent session.
+    session_tokens,
+    /// The maximum number of concurrent requests in each agent session.
+    session_concurrency,
+    /// The maximum number of new agent sessions per day. 0 selects the default of 100.
+    sessions_per_day,
+    /// The amount of a session's budget that is reserved for each request with hosted tools or file IDs, in nano-USD.
+    session_reserve_nano_usd or session_reserve_usd,
+    /// The maximum input tokens per minute.
+    input_tpm,
+    /// The maximum output tokens per minute.
+    output_tpm,
+    /// The hourly token quota.
+    tokens_per_hour,
+    /// The weekly token quota.
+    tokens_per_week,
+    /// The lifetime token quota.
+    tokens_total,
+    /// The hourly budget, in nano-USD.
+    budget_hour_nano_usd or budget_hour_usd,
+    /// The weekly budget, in nano-USD.
+    budget_week_nano_usd or budget_week_usd,
+    /// The lifetime budget, in nano-USD.
+    budget_total_nano_usd or budget_total_usd,
+    /// The hourly request quota.
+    requests_per_hour,
+    /// The daily request quota.
+    requests_per_day,
+    /// The weekly request quota.
+    requests_per_week,
+    /// The monthly request quota.
+    requests_per_month,
+    /// The lifetime request quota.
+    requests_total,
+}

@@ -1,0 +1,114 @@
+//! The input and output types of admin handlers. A handler can be routed to an endpoint only if their types match.
+
+use super::fields::{self, Fields};
+use super::validation::{RequestType, parse};
+use crate::error::{AdminError, json};
+use admin_api::{NoBody, NoQuery};
+use axum::body::Body;
+use axum::extract::{FromRequest, Request};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http::StatusCode;
+use http::request::Parts;
+use serde::Serialize;
+use std::convert::Infallible;
+use std::marker::PhantomData;
+
+/// A request with the query `Q` and the body `B`. It is the last argument of every handler.
+///
+/// The handler decides when to parse each part, so that it can check permissions first.
+pub(super) struct Input<Q = NoQuery, B = NoBody> {
+    pub(super) head: Parts,
+    body: Body,
+    types: PhantomData<fn() -> (Q, B)>,
+}
+
+/// A request that has a body and no query parameters.
+pub(super) type BodyInput<B> = Input<NoQuery, B>;
+
+impl<S: Send + Sync, Q, B> FromRequest<S> for Input<Q, B> {
+    type Rejection = Infallible;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Infallible> {
+        let (head, body) = request.into_parts();
+        Ok(Self { head, body, types: PhantomData })
+    }
+}
+
+impl<Q: RequestType, B: RequestType> Input<Q, B> {
+    /// Parses the query parameters.
+    pub(super) fn query(&self) -> Result<Q, AdminError> {
+        parse(Fields::from_query(&self.head.uri)?.into_object())
+    }
+
+    /// Reads and parses the body.
+    pub(super) async fn body(&mut self) -> Result<B, AdminError> {
+        Ok(self.body_with_bytes().await?.0)
+    }
+
+    /// Reads and parses the body, and also returns its bytes, which identify an idempotent request.
+    pub(super) async fn body_with_bytes(&mut self) -> Result<(B, Bytes), AdminError> {
+        let bytes = fields::read(std::mem::take(&mut self.body)).await?;
+        Ok((parse(Fields::read(&bytes)?.into_object())?, bytes))
+    }
+
+    /// Reads and parses a body that can exceed the usual size limit.
+    pub(super) async fn large_body(&mut self, bytes_max: usize) -> Result<B, AdminError> {
+        parse(Fields::from_large_body(std::mem::take(&mut self.body), bytes_max).await?.into_object())
+    }
+}
+
+/// A successful response whose JSON body has the type `R`.
+pub(super) struct Reply<R> {
+    pub(super) response: Response,
+    body_type: PhantomData<fn() -> R>,
+}
+
+/// The result of a handler.
+pub(super) type Outcome<R> = Result<Reply<R>, AdminError>;
+
+impl<R: Serialize> Reply<R> {
+    /// Responds with status 200.
+    pub(super) fn ok(body: &R) -> Self {
+        Self::with_status(StatusCode::OK, body)
+    }
+
+    /// Responds with another status.
+    pub(super) fn with_status(status: StatusCode, body: &R) -> Self {
+        Self::raw(json(status, body))
+    }
+
+    /// Responds with a file or a stream, in one of the endpoint's media types.
+    pub(super) fn raw(response: Response) -> Self {
+        Self { response, body_type: PhantomData }
+    }
+}
+
+impl<R> IntoResponse for Reply<R> {
+    fn into_response(self) -> Response {
+        self.response
+    }
+}
+
+/// An async function that takes the extractors `Extractors` and an `Input<Q, B>`, and returns an `Outcome<R>`.
+#[diagnostic::on_unimplemented(
+    message = "the handler does not match the endpoint's types",
+    note = "its last argument must be `Input<{Q}, {B}>`, and it must return `Outcome<{R}>`"
+)]
+pub(super) trait Signature<Extractors, Q, B, R> {}
+
+macro_rules! impl_signature {
+    ($($extractor:ident),*) => {
+        impl<F, T, $($extractor,)* Q, B, R> Signature<($($extractor,)*), Q, B, R> for F
+        where
+            F: FnOnce($($extractor,)* Input<Q, B>) -> T,
+            T: Future<Output = Outcome<R>>,
+        {
+        }
+    };
+}
+
+impl_signature!(E1);
+impl_signature!(E1, E2);
+impl_signature!(E1, E2, E3);
+impl_signature!(E1, E2, E3, E4);
