@@ -1,0 +1,135 @@
+//! The endpoint that evaluates the current limits against recorded requests.
+
+use super::ANALYSIS_TAG as TAG;
+use super::limit_description::LimitDescription;
+use crate::{Endpoint, NoBody, TimeRange};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /advice`
+pub const GET: Endpoint<AdviceQuery, NoBody, Advice> = Endpoint::new(
+    "get",
+    "/advice",
+    TAG,
+    "get_limit_advice",
+    "Get recommendations for limits that are never reached or often reached",
+)
+.description("The gateway replays the recorded requests with the current limits. The default is the last 7 days.");
+
+/// The requests to replay.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct AdviceQuery {
+    /// The maximum number of requests to replay, starting from the most recent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = u64::MAX))]
+    pub requests_max: Option<u64>,
+    /// The time range of the requests.
+    #[serde(flatten)]
+    pub time: TimeRange,
+}
+
+/// An evaluation of the current limits, in lists of at most 25 entries.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Advice {
+    /// The start of the time range that was replayed.
+    pub from: String,
+    /// The end of the time range that was replayed.
+    pub to: String,
+    /// The assumptions and uncertainties that affect the result.
+    pub notes: Vec<String>,
+    /// The number of requests that were replayed.
+    pub requests: u64,
+    /// The limits that were reached on at least 80% of the days with usage, most rejections first.
+    pub binds_daily: Vec<LimitAdvice>,
+    /// The limits that were reached less often, most rejections first.
+    pub binds_sometimes: Vec<LimitAdvice>,
+    /// The limits that were never reached, least used first.
+    pub never_binds: Vec<LimitAdvice>,
+    /// The keys that waited in a queue, longest total time first.
+    pub waits_behind: Vec<QueueAdvice>,
+    /// The simulated improvements.
+    pub would_save: Vec<Recommendation>,
+}
+
+/// The effect that one limit had.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LimitAdvice {
+    /// The effect as text.
+    pub sentence: String,
+    /// The limit.
+    pub limit: LimitDescription,
+    /// The number of days on which the limit applied to a request.
+    pub days_used: u64,
+    /// The number of days on which the limit was reached.
+    pub days_bound: u64,
+    /// The number of requests that the limit rejected.
+    pub refused: u64,
+    /// The number of requests that the limit delayed.
+    pub waited: u64,
+    /// The total delay, in milliseconds.
+    pub wait_total_ms: u64,
+    /// The peak usage, as a percentage of the limit.
+    pub peak_percent: u64,
+}
+
+/// The time that one API key spent in queues.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct QueueAdvice {
+    /// The result as text.
+    pub sentence: String,
+    /// The name of the API key.
+    pub key: String,
+    /// The number of requests that were queued.
+    pub waited: u64,
+    /// The total queue time, in milliseconds.
+    pub wait_total_ms: u64,
+    /// The keys that were served most often while this key waited, up to three.
+    pub behind: Vec<QueueShare>,
+}
+
+/// One API key's share of the requests that were served while a key waited.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct QueueShare {
+    /// The name of the API key.
+    pub key: String,
+    /// The share, as a percentage.
+    pub percent: u64,
+}
+
+/// The simulated effect of more capacity for a model, or of a higher tier for a key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Recommendation {
+    /// The change and its effect as text.
+    pub sentence: String,
+    /// The model that would get more capacity.
+    pub model: Option<String>,
+    /// The ID of the API key that would get a higher tier.
+    pub key_id: Option<String>,
+    /// The CLI command that applies the change, if there is one.
+    pub command: Option<String>,
+    /// The outcome for the model's or key's requests with the current limits.
+    pub today: RecommendationOutcome,
+    /// The outcome for the model's or key's requests with the change.
+    pub changed: RecommendationOutcome,
+    /// The outcome for all other requests with the current limits.
+    pub others_today: RecommendationOutcome,
+    /// The outcome for all other requests with the change.
+    pub others_changed: RecommendationOutcome,
+}
+
+/// The simulated outcome of a set of requests.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RecommendationOutcome {
+    /// The number of rejected requests.
+    pub refused: u64,
+    /// The total queue time, in milliseconds.
+    pub wait_total_ms: u64,
+    /// The total cost, in nano-USD.
+    pub cost_nano_usd: u64,
+}

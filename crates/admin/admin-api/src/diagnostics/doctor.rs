@@ -1,0 +1,71 @@
+//! The endpoint that reports active issues and background jobs.
+
+use super::TROUBLESHOOTING_TAG as TAG;
+use crate::{Endpoint, NoBody, NoQuery, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /doctor`
+pub const LIST_ISSUES: Endpoint<NoQuery, NoBody, DoctorReport> =
+    Endpoint::new("get", "/doctor", TAG, "list_issues", "List active issues with their impact and suggested fixes")
+        .description("The response includes the issues of every node that the responding node can reach.");
+
+/// The cluster's active issues and one node's background jobs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DoctorReport {
+    /// The ID of the responding node, which earlier releases omit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<u64>,
+    /// The active issues, most severe first.
+    pub findings: Vec<Issue>,
+    /// The background jobs of the responding node, which earlier releases omit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<Vec<BackgroundJob>>,
+}
+
+/// A problem that needs an operator's attention.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Issue {
+    /// The type of the issue, e.g. `node_down` or `limit_reached`.
+    pub kind: String,
+    /// The severity, which is `critical` while the issue causes requests to fail, and otherwise `warning`.
+    pub severity: String,
+    /// The time at which the issue was first observed.
+    pub since: String,
+    /// The description of the problem.
+    pub what: String,
+    /// The impact on users.
+    pub hits: String,
+    /// The recommended action or command.
+    pub next: String,
+    /// The affected target, scope or node, if `kind` alone does not identify the issue.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub about: String,
+    /// Whether the issue is known only from the cluster state, so that its cause is missing.
+    #[serde(skip_serializing_if = "is_false")]
+    pub is_hearsay: bool,
+}
+
+/// The status of a background job on one node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BackgroundJob {
+    /// The ID of the node.
+    pub node: Option<u64>,
+    /// The name of the job.
+    pub name: String,
+    /// Whether the job runs only on the leader.
+    pub leader_only: bool,
+    /// The number of instances that have started and not completed.
+    pub instances: u64,
+    /// The time of the last successful run, or `null` if no run has succeeded since the node started.
+    pub last_success: Option<String>,
+    /// The number of failed runs since the node started.
+    pub failures: u64,
+    /// The number of panics since the node started.
+    pub panics: u64,
+    /// The latest error, if the job keeps failing.
+    pub error: Option<String>,
+}

@@ -1,0 +1,22 @@
+//! The description of one limit, which explanations, recommendations and refunds share.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One limit of a model, key, user, team or session.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LimitDescription {
+    /// The owner of the limit, as a model name or a scope such as `team:search`.
+    pub of: String,
+    /// The limited quantity: `requests`, `tokens`, `input_tokens`, `output_tokens`, `concurrent`, or a quota's name.
+    pub counts: String,
+    /// The size of the limit in requests, tokens or nano-USD, or `null` if it is unknown.
+    pub most: Option<u64>,
+    /// The period of a rate limit in seconds, or `null` for other limits.
+    pub per_s: Option<u64>,
+    /// Whether the provider reported the limit.
+    pub is_providers: bool,
+    /// The limit as text, e.g. `2,000,000 tokens per minute`.
+    pub in_words: String,
+}

@@ -1,0 +1,139 @@
+//! The endpoint that replays recorded requests under changed limits.
+
+use super::ANALYSIS_TAG as TAG;
+use crate::{Endpoint, JsonObject, NoQuery, TimeRange};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `POST /preview`
+pub const RUN: Endpoint<NoQuery, PreviewRequest, Preview> = Endpoint::new(
+    "post",
+    "/preview",
+    TAG,
+    "preview_limit_changes",
+    "Preview how limit changes would have affected past requests",
+)
+.description(
+    "The gateway replays the recorded requests with the current limits and with the changed limits, and applies \
+     nothing. The default time range is the last 7 days.",
+);
+
+/// The changes to preview, and the requests to replay.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewRequest {
+    /// The changes, of which there must be between 1 and 100.
+    #[serde(default)]
+    pub changes: Vec<PreviewChange>,
+    /// The maximum number of requests to replay, starting from the most recent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = u64::MAX))]
+    pub requests_max: Option<u64>,
+    /// The time range of the requests.
+    #[serde(flatten)]
+    pub time: TimeRange,
+}
+
+/// One change, written as the admin API request that would apply it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewChange {
+    /// The HTTP method, e.g. `PATCH`.
+    pub method: String,
+    /// The path relative to `/api/v1/admin`, e.g. `/keys/batch`.
+    pub path: String,
+    /// The request body.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<JsonObject>,
+}
+
+/// The predicted effect of changes to limits.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Preview {
+    /// The start of the time range that was replayed.
+    pub from: String,
+    /// The end of the time range that was replayed.
+    pub to: String,
+    /// The result in a few sentences.
+    pub summary: String,
+    /// The assumptions and uncertainties that affect the result.
+    pub notes: Vec<String>,
+    /// Whether the replay with the current limits matches what actually happened for every key.
+    pub is_confirmed: bool,
+    /// Whether the predictions are precise for every key.
+    pub is_close: bool,
+    /// The number of requests whose own limits may be affected by the changes.
+    pub requests_touched: u64,
+    /// The result for all keys combined.
+    pub all: PreviewComparison,
+    /// The results for up to 500 keys, most affected first.
+    pub keys: Vec<KeyPreview>,
+    /// The number of keys that are not listed.
+    pub more_keys: u64,
+}
+
+/// The predicted effect on one API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct KeyPreview {
+    /// The ID of the API key.
+    pub key_id: String,
+    /// The name of the API key, or its ID if it no longer exists.
+    pub key: String,
+    /// The key's results.
+    #[serde(flatten)]
+    pub comparison: PreviewComparison,
+}
+
+/// The actual and replayed outcomes of a set of requests.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PreviewComparison {
+    /// The number of recorded requests.
+    pub requests: u64,
+    /// The number of additional requests that would be rejected.
+    pub more_refused: u64,
+    /// The number of additional requests that would be served.
+    pub served_after_all: u64,
+    /// The recorded outcome.
+    pub happened: PreviewOutcome,
+    /// The outcome of the replay with the current limits.
+    pub today: PreviewOutcome,
+    /// The outcome of the replay with the changed limits.
+    pub changed: PreviewOutcome,
+    /// The uncertainty of the values in `changed`.
+    pub range: PreviewRange,
+    /// Whether `today` matches `happened`, within 2% of the requests for rejections and 10% for the median queue time.
+    pub is_confirmed: bool,
+    /// Whether `range` is within the same tolerances as `is_confirmed`.
+    pub is_close: bool,
+}
+
+/// The outcome of a set of requests under one set of limits.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PreviewOutcome {
+    /// The number of requests that a limit rejected, or whose client disconnected while they were queued.
+    pub refused: u64,
+    /// The number of requests that were served after waiting in the queue.
+    pub waited: u64,
+    /// The median queue time of the served requests, in milliseconds.
+    pub wait_median_ms: u64,
+    /// The 95th percentile of the queue time, in milliseconds.
+    pub wait_p95_ms: u64,
+    /// The total queue time, in milliseconds.
+    pub wait_total_ms: u64,
+    /// The number of tokens charged.
+    pub tokens: u64,
+    /// The total cost, in nano-USD.
+    pub cost_nano_usd: u64,
+}
+
+/// The lowest and highest expected values under the changed limits.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PreviewRange {
+    /// The lowest and highest number of rejections.
+    pub refused: [u64; 2],
+    /// The lowest and highest median queue time, in milliseconds.
+    pub wait_median_ms: [u64; 2],
+}

@@ -1,0 +1,173 @@
+//! The endpoints that change guardrails and their shared settings.
+
+use super::TAG;
+use super::rules::GuardrailList;
+use crate::{Endpoint, NoBody, NoQuery, Patch};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `PUT /firewall/rules/{rule}`
+pub const SET: Endpoint<NoQuery, SetGuardrailRequest, GuardrailList> = Endpoint::new(
+    "put",
+    "/firewall/rules/{rule}",
+    TAG,
+    "set_guardrail",
+    "Create or update a guardrail (omitted fields stay unchanged)",
+)
+.description(
+    "The name `all` sets the mode of every guardrail. Only a `root_admin` can configure an external guardrail.",
+);
+
+/// `DELETE /firewall/rules/{rule}`
+pub const DELETE: Endpoint<NoQuery, NoBody, GuardrailList> = Endpoint::new(
+    "delete",
+    "/firewall/rules/{rule}",
+    TAG,
+    "delete_guardrail",
+    "Delete a custom guardrail, or reset a built-in one",
+)
+.description("The name `all` deletes all custom guardrails, and resets the built-in ones and the shared settings.");
+
+/// `PUT /firewall/settings`
+pub const UPDATE_SETTINGS: Endpoint<NoQuery, UpdateGuardrailSettingsRequest, GuardrailList> = Endpoint::new(
+    "put",
+    "/firewall/settings",
+    TAG,
+    "update_guardrail_settings",
+    "Update the settings that apply to all guardrails",
+);
+
+/// `POST /firewall/undo`
+pub const UNDO: Endpoint<NoQuery, UndoGuardrailChangeRequest, GuardrailList> =
+    Endpoint::new("post", "/firewall/undo", TAG, "undo_guardrail_change", "Undo the last guardrail change")
+        .description("A second undo applies the change again.");
+
+/// A change to one guardrail.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SetGuardrailRequest {
+    /// The version of the guardrail configuration that must still be current.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// The scope of `mode` and `allow`: `cluster` (the default), `team:NAME`, `key:NAME` or `model:NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub r#for: Option<String>,
+    /// The policy for content that cannot be scanned, `pass` or `refuse`, which all enforced guardrails share.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
+    /// The guardrail's own settings.
+    #[serde(flatten)]
+    pub rule: GuardrailUpdate,
+}
+
+/// The settings of a guardrail, of which omitted ones stay unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct GuardrailUpdate {
+    /// The mode: `disabled`, `monitor` (the default for a new guardrail), `redact`, `enforce`, or `null` to inherit it.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub mode: Patch<String>,
+    /// The regular expression to match.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<String>,
+    /// The maximum length of a match of `pattern`, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 4_096))]
+    pub longest: Option<u64>,
+    /// The words or phrases to match, regardless of case.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub words: Patch<Vec<String>>,
+    /// The keywords, one of which must appear shortly before a match, or `null` to remove them.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub near: Patch<Vec<String>>,
+    /// The texts that never count as a match, each optionally starting or ending with `*`, or `null` to remove them.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub allow: Patch<Vec<String>>,
+    /// The traffic to scan: `requests` (the default for an external guardrail), `answers` (responses) or `both`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub looks_at: Option<String>,
+    /// The settings of an external guardrail.
+    #[serde(flatten)]
+    pub service: GuardrailServiceUpdate,
+}
+
+/// The settings of an external guardrail, of which omitted ones stay unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct GuardrailServiceUpdate {
+    /// The URL of a service that implements the generic guardrail API from `LiteLLM`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guardrail: Option<String>,
+    /// The URL of a Presidio analyzer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub presidio: Option<String>,
+    /// The URL of the `tokligence-names` service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub names: Option<String>,
+    /// The endpoint URL of an Azure Content Safety resource, for Prompt Shields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prompt_shields: Option<String>,
+    /// The ARN of an Amazon Bedrock guardrail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bedrock_guardrail: Option<String>,
+    /// The base URL of the OpenAI moderation API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub openai_moderation: Option<String>,
+    /// The custom URL of the service, e.g. a private Bedrock endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service_url: Option<String>,
+    /// The source of the service's API key on each node, as `env:NAME` or `file:PATH`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service_key: Option<String>,
+    /// The timeout for one call to the service, from 10 to 60,000 milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
+    /// Whether to send the caller's identity to the service.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub send_identity: Patch<bool>,
+    /// The language of the text that Presidio analyzes, e.g. `en`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
+    /// The entity types that `presidio` or `names` detects, e.g. `PERSON`, or `null` for all types.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub entities: Patch<Vec<String>>,
+    /// The minimum confidence score of a match, as a percentage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 100))]
+    pub score_percent_min: Option<u64>,
+    /// The maximum number of new characters that `names` scans per request, which defaults to 150,000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 10_000_000))]
+    pub new_characters_max: Option<u64>,
+    /// The policy for a request that exceeds `new_characters_max`: `pass` or `refuse` (the default).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub beyond: Option<String>,
+    /// The version of the Bedrock guardrail, which is a number or `DRAFT` (the default).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guardrail_version: Option<String>,
+}
+
+/// A change to the settings that apply to all guardrails.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UpdateGuardrailSettingsRequest {
+    /// The version of the guardrail configuration that must still be current.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// The policy for content that cannot be scanned while a guardrail is enforced: `pass` or `refuse`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
+    /// The complete list of tools whose calls contain the original values instead of placeholders.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub trusted_tools: Patch<Vec<String>>,
+    /// The scope for which to enable coding agent mode: `key:NAME`, `team:NAME` or `model:NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub coding_agent: Option<String>,
+    /// The scope for which to disable coding agent mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub no_coding_agent: Option<String>,
+}
+
+/// The condition for undoing the last guardrail change.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UndoGuardrailChangeRequest {
+    /// The version of the guardrail configuration that must still be current.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+}

@@ -1,0 +1,72 @@
+//! The endpoint that tests guardrails on sample text.
+
+use super::TAG;
+use super::changes::GuardrailUpdate;
+use crate::{Endpoint, NoQuery};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `POST /firewall/test`
+pub const TEST: Endpoint<NoQuery, TestGuardrailsRequest, GuardrailTest> = Endpoint::new(
+    "post",
+    "/firewall/test",
+    TAG,
+    "test_guardrails",
+    "Test guardrails on sample text without storing it",
+)
+.description(
+    "The test also reports the matches of disabled guardrails. The only external service that it calls is \
+             `tokligence-names`.",
+);
+
+/// The text to scan, and the guardrails to scan it with.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TestGuardrailsRequest {
+    /// The text to scan.
+    pub text: String,
+    /// The scope whose modes and exceptions apply: `key:NAME`, `team:NAME` or `model:NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub r#as: Option<String>,
+    /// The new or changed guardrails that apply only to this test.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<TrialGuardrail>,
+}
+
+/// A guardrail that is tested without being stored.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TrialGuardrail {
+    /// The name of a new or existing guardrail, which is required.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The guardrail's settings.
+    #[serde(flatten)]
+    pub rule: GuardrailUpdate,
+}
+
+/// The result of testing guardrails on a text.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailTest {
+    /// The matches, in the order of their positions.
+    pub found: Vec<GuardrailMatch>,
+    /// The text after redaction.
+    pub text: String,
+    /// The guardrail that would block the request, if any.
+    pub refused_by: Option<String>,
+    /// The external guardrails that were not tested.
+    pub not_asked: Vec<String>,
+}
+
+/// One match in the tested text.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailMatch {
+    /// The name of the guardrail.
+    pub rule: String,
+    /// The guardrail's mode: `disabled`, `monitor`, `redact` or `enforce`.
+    pub mode: String,
+    /// The position of the match's first character, counted from 0.
+    pub begin: u64,
+    /// The position after the match's last character.
+    pub end: u64,
+}

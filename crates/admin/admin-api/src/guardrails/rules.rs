@@ -1,0 +1,160 @@
+//! The endpoint that lists guardrails, whose response the endpoints that change them also return.
+
+use super::TAG;
+use crate::{Endpoint, NoBody, NoQuery, Patch};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /firewall`
+pub const LIST: Endpoint<NoQuery, NoBody, GuardrailList> =
+    Endpoint::new("get", "/firewall", TAG, "list_guardrails", "List guardrails and their status on each node")
+        .description("The list includes built-in guardrails that have never been configured.");
+
+/// Guardrails, the settings that apply to all of them, and their status on each node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailList {
+    /// The version of the guardrail configuration, which starts at 0 and increases with every change.
+    pub version: u64,
+    /// The guardrails by name, which after a change are only the ones that the request specified.
+    pub rules: Vec<Guardrail>,
+    /// The keys, teams and models in coding agent mode.
+    pub coding_agents: Vec<GuardrailScope>,
+    /// The policy for content that cannot be scanned: `pass`, `refuse`, or `null` if none has been chosen.
+    pub unreadable: Option<String>,
+    /// The tools whose calls contain the original values instead of placeholders.
+    pub trusted_tools: Vec<String>,
+    /// The status on each node, or an empty list if guardrails have never been configured.
+    pub nodes: Vec<GuardrailNode>,
+    /// The IDs of the nodes that have not loaded this version.
+    pub behind: Vec<u64>,
+}
+
+/// A rule that scans requests or responses.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Guardrail {
+    /// The name of the guardrail.
+    pub name: String,
+    /// The wording of `description` in earlier releases, which is kept for compatibility.
+    pub title: String,
+    /// The description of what the guardrail detects, which earlier releases omit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// The type: `built_in`, `pattern`, `words`, `guardrail`, `presidio`, `names`, `prompt_shields`,
+    /// `bedrock_guardrail` or `openai_moderation`.
+    pub kind: String,
+    /// The mode for the whole cluster, followed by the modes for individual models, teams and keys.
+    pub modes: Vec<GuardrailMode>,
+    /// The traffic that is scanned: `requests`, `answers` (responses) or `both`.
+    pub looks_at: String,
+    /// The keywords, one of which must appear shortly before a match.
+    pub near: Vec<String>,
+    /// The texts that never count as a match.
+    pub allow: Vec<String>,
+    /// The additional exceptions for individual models, teams and keys.
+    pub allow_for: Vec<GuardrailAllowlist>,
+    /// The maximum length of a match in bytes, or `null` for an external guardrail.
+    pub longest: Option<u64>,
+    /// The regular expression, for the type `pattern`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<String>,
+    /// The number of words, for the type `words`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub words: Option<u64>,
+    /// The settings of an external guardrail, with secrets redacted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<GuardrailService>,
+    /// The detection model, for the type `names`, or `null` if its service does not respond.
+    #[serde(skip_serializing_if = "Patch::is_keep")]
+    pub reads: Patch<NameDetectionModel>,
+}
+
+/// The requests that a guardrail setting applies to.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailScope {
+    /// The scope: `cluster`, `model:NAME`, `team:ID` or `key:ID`.
+    pub r#for: String,
+    /// The name of the team or key, or `null` if it was deleted or the scope has another type.
+    pub name: Option<String>,
+}
+
+/// A guardrail's mode in one scope.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailMode {
+    /// The scope.
+    #[serde(flatten)]
+    pub scope: GuardrailScope,
+    /// The mode: `disabled`, `monitor`, `redact` or `enforce`.
+    pub mode: String,
+}
+
+/// A guardrail's additional exceptions in one scope.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailAllowlist {
+    /// The scope.
+    #[serde(flatten)]
+    pub scope: GuardrailScope,
+    /// The texts that never count as a match.
+    pub allow: Vec<String>,
+}
+
+/// The settings of an external guardrail service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailService {
+    /// The base URL of the service.
+    pub url: String,
+    /// The source of the service's API key as `env:NAME` or `file:PATH`, or an empty string if there is none.
+    pub key: String,
+    /// The timeout for one call, in milliseconds.
+    pub deadline_ms: u64,
+    /// Whether the caller's identity is sent to the service.
+    pub send_identity: bool,
+    /// The language of the text, for Presidio.
+    pub language: String,
+    /// The entity types to detect, or an empty list for all types.
+    pub entities: Vec<String>,
+    /// The minimum confidence score of a match, as a percentage.
+    pub score_percent_min: u8,
+    /// The maximum number of new characters that are scanned per request, for the type `names`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_characters_max: Option<u64>,
+    /// The policy for a request that exceeds `new_characters_max`: `pass` or `refuse`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub beyond: Option<String>,
+    /// The ARN of a Bedrock guardrail.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub guardrail: String,
+    /// The version of a Bedrock guardrail, which is a number or `DRAFT`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub guardrail_version: String,
+}
+
+/// The model that the `tokligence-names` service runs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NameDetectionModel {
+    /// The name or directory of the model.
+    pub model: String,
+    /// The speed that the service measured at startup, in characters per second.
+    pub characters_per_second: u64,
+    /// The time needed to scan 100 KB of text, in seconds.
+    pub seconds_for_100_kb: u64,
+}
+
+/// The status of the guardrails on one node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GuardrailNode {
+    /// The ID of the node.
+    pub id: u64,
+    /// Whether the node has loaded the current version.
+    pub has_rules: bool,
+    /// The reason that the node has not loaded the current version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
