@@ -1,0 +1,215 @@
+//! The endpoints for the cluster's status, membership, upgrades and backups.
+
+use crate::{Endpoint, NoBody, NoQuery, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub(super) const TAG: Tag =
+    Tag { name: "Cluster", description: "Check the cluster's nodes, change its membership, and download backups." };
+
+/// `GET /cluster`
+pub const STATUS: Endpoint<ClusterStatusQuery, NoBody, ClusterStatus> =
+    Endpoint::new("get", "/cluster", TAG, "get_cluster_status", "Get the cluster status")
+        .description("The response is the view of the node that receives this request. It does not require a leader.");
+
+/// `GET /cluster/backup`
+pub const BACKUP: Endpoint<ClusterBackupQuery, NoBody, NoBody> = Endpoint::new(
+    "get",
+    "/cluster/backup",
+    TAG,
+    "download_cluster_backup",
+    "Download a backup of the cluster state from this node",
+)
+.description("Any node can create a backup, with or without a leader. The file is not encrypted.")
+.media_types(&["application/octet-stream"]);
+
+/// `POST /cluster/members`
+pub const ADD: Endpoint<NoQuery, AddClusterMemberRequest, ClusterStatus> = Endpoint::new(
+    "post",
+    "/cluster/members",
+    TAG,
+    "add_cluster_member",
+    "Add a node to the cluster as a non-voting member",
+)
+.description("Start the node with `cluster.join = true` first.");
+
+/// `DELETE /cluster/members/{id}`
+pub const REMOVE: Endpoint<NoQuery, NoBody, ClusterStatus> =
+    Endpoint::new("delete", "/cluster/members/{id}", TAG, "remove_cluster_member", "Remove a node from the cluster")
+        .description("The node's ID cannot be reused.");
+
+/// `POST /cluster/members/{id}/promote`
+pub const PROMOTE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
+    "post",
+    "/cluster/members/{id}/promote",
+    TAG,
+    "promote_cluster_member",
+    "Promote a non-voting member to a voter",
+);
+
+/// `PUT /cluster/members/{id}/drain`
+pub const DRAIN: Endpoint<NoQuery, NoBody, ClusterStatus> =
+    Endpoint::new("put", "/cluster/members/{id}/drain", TAG, "drain_cluster_member", "Drain a node before maintenance")
+        .description(
+            "The response does not wait for draining to complete. Poll the cluster status until the node's `part` is \
+             `drained` and another node is the leader.",
+        );
+
+/// `DELETE /cluster/members/{id}/drain`
+pub const UNDRAIN: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
+    "delete",
+    "/cluster/members/{id}/drain",
+    TAG,
+    "undrain_cluster_member",
+    "Return a drained node to service",
+);
+
+/// `POST /cluster/members/{id}/fence`
+pub const FENCE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
+    "post",
+    "/cluster/members/{id}/fence",
+    TAG,
+    "fence_cluster_member",
+    "Immediately release the capacity reserved by a failed node",
+)
+.description("The request is rejected if the node still responds.");
+
+/// `POST /cluster/upgrade`
+pub const FINALIZE_UPGRADE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
+    "post",
+    "/cluster/upgrade",
+    TAG,
+    "finalize_cluster_upgrade",
+    "Finalize an upgrade and enable the new version's features",
+)
+.description("This cannot be undone. Afterward, nodes that run an older version cannot join the cluster.");
+
+/// `POST /cluster/leader`
+pub const TRANSFER_LEADER: Endpoint<NoQuery, TransferLeaderRequest, ClusterStatus> =
+    Endpoint::new("post", "/cluster/leader", TAG, "transfer_cluster_leader", "Transfer leadership to another voter");
+
+/// The options for the cluster status.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterStatusQuery {
+    /// Whether every node first checks its entire copy of the cluster state for corruption.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub thorough: bool,
+}
+
+/// The options for a backup.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterBackupQuery {
+    /// Whether the backup also contains users, teams, API keys, prices, provider API keys and settings.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub whole: bool,
+}
+
+/// A node to add to the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct AddClusterMemberRequest {
+    /// The node's ID, which is required and must be 1 or greater and never used before in this cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<u64>,
+    /// The address at which other nodes connect to the node, which is required, e.g. `10.0.0.4:7081`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub addr: Option<String>,
+}
+
+/// The choice of a new leader.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TransferLeaderRequest {
+    /// The ID of the new leader. The default is any other voter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<u64>,
+}
+
+/// The status of the cluster, as one node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ClusterStatus {
+    /// The ID of the responding node.
+    pub node_id: u64,
+    /// The ID of the leader, or `null` if the responding node knows of no leader.
+    pub leader_id: Option<u64>,
+    /// The election term, which increases with each leader election.
+    pub term: u64,
+    /// The highest event log index that the responding node knows to be committed.
+    pub committed_index: u64,
+    /// The last event log index that the responding node has applied.
+    pub applied_index: u64,
+    /// The finalized feature level, which determines the features that the cluster uses.
+    pub level: u32,
+    /// The IDs of the unresponsive voters, if a membership change cannot complete without one of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub change_waits_for: Vec<u64>,
+    /// The latest gateway version, if the responding node has learned it through telemetry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest_version: Option<String>,
+    /// The differences between the models in the nodes' configuration files, one message each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub file_differences: Vec<String>,
+    /// The members of the cluster.
+    pub nodes: Vec<ClusterNode>,
+}
+
+impl ClusterStatus {
+    /// Returns whether more than half of the voters respond to the reporting node.
+    pub fn reaches_majority(&self) -> bool {
+        let voters = || self.nodes.iter().filter(|node| node.role != "learner");
+        2 * voters().filter(|node| node.alive).count() > voters().count()
+    }
+}
+
+/// The status of a cluster member.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ClusterNode {
+    /// The node's ID.
+    pub id: u64,
+    /// The address at which other nodes connect to the node.
+    pub addr: String,
+    /// The node's role: `voter`, or `learner` for a non-voting member.
+    pub role: String,
+    /// Whether the node is reachable from the responding node.
+    pub alive: bool,
+    /// The index up to which the node's event log matches the leader's log, if the responding node is the leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub matched_index: Option<u64>,
+    /// The last event log index that the node has applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applied_index: Option<u64>,
+    /// The node's state if it is not in normal service: `draining`, `drained` or `fenced`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<String>,
+    /// The hexadecimal checksum of the node's copy of the cluster state at `digest_index`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// Whether the node's copy of the cluster state is corrupt, which only a `thorough` check detects.
+    #[serde(skip_serializing_if = "is_false")]
+    pub damaged: bool,
+    /// The event log index of `digest`, which is the same for all nodes if they have an index in common.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digest_index: Option<u64>,
+    /// The gateway version that the node runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The highest feature level that the node supports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub level: Option<u32>,
+    /// The time at which the node's peer certificate or its CA certificate expires, whichever is earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_ends: Option<String>,
+    /// The offset of the node's clock from the majority's clocks, in milliseconds, negative if the node is behind. If
+    /// no majority agrees, the offset is relative to the responding node's clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
+    /// The round-trip time from the responding node, in milliseconds, if it has been measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round_trip_ms: Option<u64>,
+    /// The certificate problem that prevents the responding node from connecting to the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+    /// The warnings about the node: `certificate_expired`, `certificate_expires_soon`, `clock_off` or `clocks_differ`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}

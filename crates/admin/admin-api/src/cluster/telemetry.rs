@@ -1,0 +1,54 @@
+//! The endpoint that shows the telemetry report and whether it is sent.
+
+use crate::{Endpoint, NoBody, NoQuery, Tag};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const TAG: Tag =
+    Tag { name: "Telemetry", description: "Review the optional daily report to the gateway's developers." };
+
+/// `GET /telemetry`
+pub const STATUS: Endpoint<NoQuery, NoBody, TelemetryStatus> = Endpoint::new(
+    "get",
+    "/telemetry",
+    TAG,
+    "get_telemetry",
+    "Show the telemetry data that is sent to the gateway's developers",
+)
+.description("This request does not send a report.");
+
+/// The telemetry settings and the report.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TelemetryStatus {
+    /// Whether the report is sent.
+    pub sends: bool,
+    /// The reason that the report is not sent, or `null` if it is sent.
+    pub silent_since: Option<String>,
+    /// The URL that receives the report.
+    pub to: String,
+    /// The complete report.
+    pub report: TelemetryReport,
+    /// The text of the telemetry terms.
+    pub terms: String,
+    /// The current version of the terms, which you accept by setting `telemetry.consent` to it.
+    pub terms_version: String,
+    /// The latest gateway version, or `null` if the responding node has not learned it from the receiver.
+    pub newest_version: Option<String>,
+}
+
+/// The data that the cluster sends once per day if telemetry is enabled.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TelemetryReport {
+    /// The database type: `postgres` or `sqlite`.
+    pub database: String,
+    /// The random installation ID, which changes when you change `telemetry.renewal`.
+    pub install_id: String,
+    /// The number of nodes in the cluster.
+    pub nodes: u64,
+    /// The operating system and processor architecture, e.g. `linux-x86_64`.
+    pub platform: String,
+    /// The gateway version.
+    pub version: String,
+}
