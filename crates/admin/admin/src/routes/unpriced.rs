@@ -88,9 +88,15 @@ pub(super) fn note_for_key(admin: &Admin, key: &Caller) -> Option<String> {
     warning(&unpriced.reachable(&key.models).map(str::to_owned).collect::<Vec<_>>())
 }
 
+/// Returns the same warning for the keys of `owner`.
+pub(super) async fn note_for_owner(admin: &Admin, owner: Scope) -> Option<String> {
+    warning(&find_exposure(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await.1)
+}
+
+// LEGACY: use `note_for_owner`.
 /// Adds the same warning for the keys of `owner` to the `notes` of a response.
 pub(super) async fn add_note(admin: &Admin, owner: Scope, shown: &mut Value) {
-    if let Some(note) = warning(&find_exposure(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await.1) {
+    if let Some(note) = note_for_owner(admin, owner).await {
         let mut notes = shown["notes"].as_array().cloned().unwrap_or_default();
         notes.push(note.into());
         shown["notes"] = notes.into();

@@ -1,0 +1,45 @@
+//! The endpoints for the list prices that ship with the gateway.
+
+use super::PRICES_TAG;
+use super::prices::{BuiltinPriceSetting, ModelPrice};
+use crate::{Endpoint, NoBody, NoQuery};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /builtin-prices`
+pub const GET: Endpoint<NoQuery, NoBody, BuiltinPrices> = Endpoint::new(
+    "get",
+    "/builtin-prices",
+    PRICES_TAG,
+    "get_builtin_prices",
+    "Show whether built-in list prices are enabled",
+);
+
+/// `PUT /builtin-prices`
+pub const SET: Endpoint<NoQuery, SetBuiltinPricesRequest, BuiltinPrices> =
+    Endpoint::new("put", "/builtin-prices", PRICES_TAG, "set_builtin_prices", "Enable or disable built-in list prices")
+        .description("The change does not affect the costs of past requests.");
+
+/// The new setting for built-in list prices.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SetBuiltinPricesRequest {
+    /// Whether built-in list prices apply to models that have no other price.
+    pub enabled: bool,
+}
+
+/// The built-in list prices for your models.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BuiltinPrices {
+    /// The setting for built-in list prices.
+    #[serde(flatten)]
+    pub setting: BuiltinPriceSetting,
+    /// The date of the price list.
+    pub as_of: String,
+    /// The origin of the price list.
+    pub source: String,
+    /// The models and wildcard patterns that have a list price and no other price.
+    pub models: Vec<String>,
+    /// The list prices of these models. A wildcard pattern has none, because its price depends on the request.
+    pub prices: Vec<ModelPrice>,
+}

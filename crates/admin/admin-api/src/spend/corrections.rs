@@ -1,0 +1,116 @@
+//! The endpoints for corrections of past costs, and for closed months, whose costs can no longer change.
+
+use super::USAGE_TAG;
+use crate::{Endpoint, NoBody, NoQuery};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /usage/corrections`
+pub const LIST: Endpoint<NoQuery, NoBody, PriceCorrectionList> = Endpoint::new(
+    "get",
+    "/usage/corrections",
+    USAGE_TAG,
+    "list_price_corrections",
+    "List price corrections and closed months",
+);
+
+/// `PUT /usage/closed`
+pub const CLOSE_MONTH: Endpoint<NoQuery, CloseMonthRequest, ClosedMonths> =
+    Endpoint::new("put", "/usage/closed", USAGE_TAG, "close_month", "Permanently close a month and all earlier months")
+        .description(
+            "You can close a month one hour after it ends. Later corrections of its costs are recorded in the earliest \
+         open month.",
+        );
+
+/// The month to close.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CloseMonthRequest {
+    /// The last month to close, e.g. `2026-11`.
+    pub month: String,
+}
+
+/// The months whose usage reports are frozen.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ClosedMonths {
+    /// The last closed month, e.g. `2026-11`.
+    pub closed_through: Option<String>,
+}
+
+/// The price corrections and the closed months.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceCorrectionList {
+    /// The corrections that backdated prices have caused.
+    pub corrections: Vec<PriceCorrection>,
+    /// The last closed month, e.g. `2026-11`, or `null` if no month is closed.
+    pub closed_through: Option<String>,
+}
+
+/// The recalculation of past costs for a backdated price.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceCorrection {
+    /// The correction's ID.
+    pub id: u64,
+    /// The time at which the price was set.
+    pub at: String,
+    /// The administrator who set the price.
+    pub by: String,
+    /// The model whose price was set.
+    pub model: String,
+    /// The time from which the price applies.
+    pub from: String,
+    /// Whether all past requests have been recalculated.
+    pub done: bool,
+    /// The start time of the last recalculated request, or `null` if the correction is done.
+    pub has_come_to: Option<String>,
+    /// The effect on each month.
+    pub months: Vec<MonthCorrection>,
+}
+
+/// The effect of a price correction on the requests of one month.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MonthCorrection {
+    /// The month of the requests, e.g. `2026-11`.
+    pub month: String,
+    /// The month in which the difference is recorded, which is later than `month` if that month is closed.
+    pub booked_in: String,
+    /// The number of recalculated requests.
+    pub calls: u64,
+    /// The number of those requests whose new cost is an estimate, because billing details are missing.
+    pub estimated: u64,
+    /// The cost of the requests before the correction, in nano-USD.
+    pub before_nano_usd: i64,
+    /// The cost of the requests after the correction, in nano-USD.
+    pub after_nano_usd: i64,
+}
+
+/// The effect that a price would have on recorded costs and budgets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceCorrectionPreview {
+    /// The effect on each month.
+    pub months: Vec<MonthCorrection>,
+    /// The budgets that the correction would exhaust.
+    pub ended_budgets: Vec<BudgetExhaustion>,
+}
+
+/// A budget that a price correction would exhaust.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BudgetExhaustion {
+    /// The type and ID of the key, user or team that has the budget.
+    pub scope: String,
+    /// The name of the key, user or team.
+    pub name: Option<String>,
+    /// The name of the budget, e.g. `budget_nano_usd`.
+    pub quota: String,
+    /// The budget, in nano-USD.
+    pub limit: u64,
+    /// The spend before the correction, in nano-USD.
+    pub used: u64,
+    /// The spend after the correction, in nano-USD.
+    pub used_after: u64,
+}

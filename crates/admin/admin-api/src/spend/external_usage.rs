@@ -1,0 +1,107 @@
+//! The endpoints that import spend and usage history from another gateway during a migration.
+
+use super::USAGE_TAG;
+use crate::{Endpoint, NoQuery, Row};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `PUT /spent-elsewhere`
+pub const RECORD_SPEND: Endpoint<NoQuery, RecordExternalSpendRequest, ExternalSpendResult> = Endpoint::new(
+    "put",
+    "/spent-elsewhere",
+    USAGE_TAG,
+    "record_external_spend",
+    "Count spend from another gateway toward budgets",
+)
+.description(
+    "Each amount is a running total, so repeating a request does not count it twice. Rows are applied in order, \
+         up to the first invalid row.",
+);
+
+/// `PUT /used-elsewhere`
+pub const IMPORT_USAGE: Endpoint<NoQuery, ImportUsageRequest, UsageImport> = Endpoint::new(
+    "put",
+    "/used-elsewhere",
+    USAGE_TAG,
+    "import_usage",
+    "Import usage history from another gateway into reports",
+)
+.description("The rows replace all usage that was previously imported from the same gateway.");
+
+/// The spend at another gateway.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RecordExternalSpendRequest {
+    /// The spend against each budget.
+    #[serde(default)]
+    pub rows: Vec<Row<ExternalSpend>>,
+}
+
+/// The spend against one budget at another gateway.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ExternalSpend {
+    /// The type and the name or ID of a key, user or team, e.g. `team:research`.
+    pub scope: String,
+    /// The name of the budget, e.g. `budget_nano_usd`.
+    pub quota: String,
+    /// The label of the other gateway's budget period. A different label starts a new running total.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period: Option<String>,
+    /// The total spend in the period so far, in nano-USD.
+    pub nano_usd: u64,
+}
+
+/// The result of counting spend from another gateway.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ExternalSpendResult {
+    /// The number of rows that changed a budget's spend.
+    pub counted: u64,
+    /// The scopes that were skipped because they do not have the specified budget.
+    pub without_quota: Vec<String>,
+}
+
+/// The usage history of another gateway.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ImportUsageRequest {
+    /// The name of the other gateway, e.g. `litellm`.
+    pub from: String,
+    /// The usage by day, API key and model.
+    #[serde(default)]
+    pub rows: Vec<ExternalUsage>,
+}
+
+/// The usage of one model by one API key on one day at another gateway.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ExternalUsage {
+    /// The date, e.g. `2026-11-23`.
+    pub day: String,
+    /// The SHA-256 hash of the API key, in hexadecimal. Usage with an unknown hash has no user or team.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
+    /// The requested model.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub model: Option<String>,
+    /// The number of requests, including failed requests.
+    #[serde(default)]
+    pub calls: u64,
+    /// The number of failed requests.
+    #[serde(default)]
+    pub failed: u64,
+    /// The number of input tokens.
+    #[serde(default)]
+    pub input_tokens: u64,
+    /// The number of output tokens.
+    #[serde(default)]
+    pub output_tokens: u64,
+    /// The cost, in nano-USD.
+    #[serde(default)]
+    pub cost_nano_usd: u64,
+}
+
+/// The result of importing usage history.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UsageImport {
+    /// The number of imported rows.
+    pub days: u64,
+}

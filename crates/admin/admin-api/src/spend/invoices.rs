@@ -1,0 +1,107 @@
+//! The endpoint that compares a provider's invoice with recorded usage.
+
+use super::USAGE_TAG;
+use crate::{Endpoint, NoQuery};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `POST /usage/reconcile`
+pub const RECONCILE: Endpoint<NoQuery, ReconcileInvoiceRequest, InvoiceReconciliation> = Endpoint::new(
+    "post",
+    "/usage/reconcile",
+    USAGE_TAG,
+    "reconcile_invoice",
+    "Compare a provider's invoice with recorded usage",
+)
+.description("The comparison is by day and model, and does not change any data.");
+
+/// A provider's invoice.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ReconcileInvoiceRequest {
+    /// The provider that issued the invoice: `openai`, `anthropic` or `google`.
+    pub vendor: String,
+    /// The targets that the invoice covers. The default is the targets that use the provider's public URL, or else all
+    /// targets that served the billed models.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub providers: Vec<String>,
+    /// The time zone of the invoice's dates. The default is `UTC`, or `America/Los_Angeles` for Google.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// The lines of the invoice, which must cover between 1 and 800 days.
+    #[serde(default)]
+    pub lines: Vec<InvoiceLine>,
+}
+
+/// The billed amount for one item on one day.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct InvoiceLine {
+    /// The date, e.g. `2026-11-23`.
+    pub day: String,
+    /// The provider's name for the item, e.g. `gpt-5-2025-08-07, input`, or an empty string for all models.
+    #[serde(default)]
+    pub item: String,
+    /// The billed cost, in nano-USD.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cost_nano_usd: Option<i64>,
+    /// The number of billed tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tokens: Option<u64>,
+    /// The number of amounts in this line that were rounded to cents. Each adds half a cent of tolerance.
+    #[serde(default)]
+    pub rounded: u64,
+}
+
+/// The comparison of an invoice with recorded usage.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct InvoiceReconciliation {
+    /// The first day of the invoice.
+    pub from: String,
+    /// The last day of the invoice.
+    pub through: String,
+    /// The time zone of the days.
+    pub time_zone: String,
+    /// The targets whose requests were compared.
+    pub providers: Vec<String>,
+    /// The total cost on the invoice, in nano-USD.
+    pub billed_nano_usd: i64,
+    /// The total recorded cost, in nano-USD.
+    pub booked_nano_usd: i64,
+    /// Whether all rows match.
+    pub agree: bool,
+    /// The comparison for each day and model.
+    pub rows: Vec<InvoiceComparison>,
+}
+
+/// The billed and recorded totals for one model on one day.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct InvoiceComparison {
+    /// The date.
+    pub day: String,
+    /// The provider's name for the model, or `all models` if the invoice is not split by model.
+    pub model: String,
+    /// The cost on the invoice, in nano-USD.
+    pub billed_nano_usd: i64,
+    /// The recorded cost, in nano-USD.
+    pub booked_nano_usd: i64,
+    /// The number of tokens on the invoice, or `null` if the invoice has no token counts.
+    pub billed_tokens: Option<u64>,
+    /// The number of recorded tokens.
+    pub booked_tokens: u64,
+    /// Whether the costs match, apart from rounding.
+    pub agrees: bool,
+    /// The likely reasons for a difference.
+    pub reasons: Vec<InvoiceDifferenceReason>,
+}
+
+/// A likely reason why an invoice differs from recorded usage.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct InvoiceDifferenceReason {
+    /// The type of reason: `price`, `class` (service tier), `outside` (requests that bypassed the gateway), `broken`
+    /// (interrupted responses), `not_billed` or `unknown`.
+    pub kind: String,
+    /// The explanation for users.
+    pub what: String,
+}

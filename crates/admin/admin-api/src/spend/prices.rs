@@ -1,0 +1,228 @@
+//! The endpoints that list, set and delete model prices.
+
+use super::PRICES_TAG;
+use super::corrections::PriceCorrectionPreview;
+use super::price_parts::{OptionalPrices, PriceRate};
+use crate::{Endpoint, NoBody, NoQuery};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /prices`
+pub const LIST: Endpoint<NoQuery, NoBody, PriceList> =
+    Endpoint::new("get", "/prices", PRICES_TAG, "list_prices", "List model prices").description(
+        "The list includes past and future prices. For each model, the newest stored price that has taken effect \
+         applies, then the configured price, then the built-in price.",
+    );
+
+/// `PUT /prices/{model}`
+pub const SET: Endpoint<NoQuery, SetPriceRequest, SetPriceResult> =
+    Endpoint::new("put", "/prices/{*model}", PRICES_TAG, "set_price", "Set a model's price").description(
+        "The new price replaces every part of the previous price. If `from` is in the past, the gateway recalculates \
+         recorded costs and current budgets in the background.",
+    );
+
+/// `DELETE /prices/{model}`
+pub const DELETE: Endpoint<NoQuery, NoBody, PriceDeletion> =
+    Endpoint::new("delete", "/prices/{*model}", PRICES_TAG, "delete_price", "Delete a model's prices")
+        .description("If the configuration file has a price for the model, that price applies again.");
+
+/// The parts of a new price. A price whose amounts are all 0 is free.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PriceInput {
+    /// The price of 1,000 input tokens, in nano-USD. It is required unless the model is free or has a media or per-unit
+    /// price.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub input_nano_usd_per_1k: Option<u64>,
+    /// The price of 1,000 output tokens, in nano-USD. It is required unless the model is free or has a media or
+    /// per-unit price.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub output_nano_usd_per_1k: Option<u64>,
+    /// The price of 1,000 input tokens read from the prompt cache, in nano-USD. 0 means the regular input price.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cached_input_nano_usd_per_1k: Option<u64>,
+    /// The price of 1,000 tokens written to the prompt cache, in nano-USD. 0 means the provider's usual rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_write_nano_usd_per_1k: Option<u64>,
+    /// The price of 1,000 tokens cached for an hour or longer, in nano-USD. 0 means the provider's usual rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_write_1h_nano_usd_per_1k: Option<u64>,
+    /// The prices of tools, media tokens and other units.
+    #[serde(flatten)]
+    pub optional: OptionalPrices,
+    /// Whether the model is free. It cannot be combined with a price above 0.
+    #[serde(default, skip_serializing_if = "crate::is_false")]
+    pub free: bool,
+    /// The token prices for long prompts and for other service tiers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rates: Vec<PriceRate>,
+    /// The prices of images by size and quality, which take precedence over `image_nano_usd`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<ImagePriceInput>,
+}
+
+/// The new price of a generated image of a given size, quality or both.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ImagePriceInput {
+    /// The image size, e.g. `1792x1024`, or an empty string for any size.
+    #[serde(default)]
+    pub size: String,
+    /// The image quality, e.g. `hd`, or an empty string for any quality.
+    #[serde(default)]
+    pub quality: String,
+    /// The price of one image, in nano-USD. It is required.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nano_usd: Option<u64>,
+}
+
+/// The new price of a model.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SetPriceRequest {
+    /// The parts of the price.
+    #[serde(flatten)]
+    pub price: PriceInput,
+    /// The date or time at which the price takes effect, e.g. `2026-12-01`. The default is the current time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// Whether to preview the effect on recorded costs and budgets without changing anything.
+    #[serde(default, skip_serializing_if = "crate::is_false")]
+    pub dry_run: bool,
+}
+
+/// The price of a model from one source.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ModelPrice {
+    /// The model name or wildcard pattern, or `MODEL@TARGET` for the price at one target.
+    pub model: String,
+    /// The origin of the price: `database`, `configuration` or `builtin`.
+    pub source: String,
+    /// The time at which a stored price takes effect, or `null` for other sources.
+    pub from: Option<String>,
+    /// Whether a stored price was imported from a catalog. Only the list of prices includes this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub imported: Option<bool>,
+    /// The date of a built-in price.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<String>,
+    /// The provider host that a built-in price applies to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The price of 1,000 input tokens, in nano-USD.
+    pub input_nano_usd_per_1k: u64,
+    /// The price of 1,000 output tokens, in nano-USD.
+    pub output_nano_usd_per_1k: u64,
+    /// The price of 1,000 input tokens read from the prompt cache, in nano-USD. 0 means the regular input price.
+    pub cached_input_nano_usd_per_1k: u64,
+    /// The price of 1,000 tokens written to the prompt cache, in nano-USD. If omitted, the provider's usual rate
+    /// applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_write_nano_usd_per_1k: Option<u64>,
+    /// The price of 1,000 tokens cached for an hour or longer, in nano-USD. If omitted, the provider's usual rate
+    /// applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_write_1h_nano_usd_per_1k: Option<u64>,
+    /// The prices of tools, media tokens and other units.
+    #[serde(flatten)]
+    pub optional: OptionalPrices,
+    /// Whether the model is free.
+    #[serde(skip_serializing_if = "crate::is_false")]
+    pub free: bool,
+    /// The token prices for long prompts and for other service tiers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rates: Vec<PriceRate>,
+    /// The prices of images by size and quality, which take precedence over `image_nano_usd`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<ImagePrice>,
+}
+
+/// The price of a generated image of a given size, quality or both.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ImagePrice {
+    /// The image size, e.g. `1792x1024`, or an empty string for any size.
+    pub size: String,
+    /// The image quality, e.g. `hd`, or an empty string for any quality.
+    pub quality: String,
+    /// The price of one image, in nano-USD.
+    pub nano_usd: u64,
+}
+
+/// The prices of all models.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceList {
+    /// The stored prices, followed by the configured prices and the built-in prices in use.
+    pub prices: Vec<ModelPrice>,
+    /// The models that have no price.
+    pub without_price: Vec<String>,
+    /// The models that need a price, with the details that identify them in a price catalog.
+    pub served: Vec<PriceLookup>,
+    /// The setting for built-in list prices.
+    pub builtin: BuiltinPriceSetting,
+}
+
+/// The details that identify a model in a price catalog.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceLookup {
+    /// The model name or wildcard pattern.
+    pub model: String,
+    /// The upstream models that serve the model's requests.
+    pub upstreams: Vec<PriceLookupUpstream>,
+}
+
+/// The details that identify an upstream model in a price catalog.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceLookupUpstream {
+    /// The provider's name for the model, or `null` if the requested name is forwarded.
+    pub model: Option<String>,
+    /// The host that serves the model.
+    pub host: String,
+    /// The API format: `openai`, `anthropic` or `gemini`.
+    pub dialect: String,
+    /// The name `MODEL@TARGET`, if this target's price can differ from the model's other targets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priced_as: Option<String>,
+    /// The names that a catalog can use for the model in its cloud and region, best match first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub in_catalogue: Vec<String>,
+}
+
+/// The setting for built-in list prices.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BuiltinPriceSetting {
+    /// Whether built-in list prices apply to models that have no other price.
+    pub enabled: bool,
+    /// Whether an administrator chose the setting.
+    pub set_by_admin: bool,
+}
+
+/// The result of setting a price.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SetPriceResult {
+    /// The new price.
+    #[serde(flatten)]
+    pub price: ModelPrice,
+    /// The effect that the price would have, in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preview: Option<PriceCorrectionPreview>,
+    /// The ID of the correction that recalculates past costs, if one was started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub correction: Option<u64>,
+    /// The warnings about the price, e.g. that it matches no model.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// The result of deleting a model's prices.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PriceDeletion {
+    /// The model name or wildcard pattern.
+    pub model: String,
+    /// Whether the prices were deleted, which is always `true`.
+    pub removed: bool,
+}

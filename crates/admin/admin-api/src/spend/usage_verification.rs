@@ -1,0 +1,62 @@
+//! The endpoint that checks usage records against quota counters.
+
+use super::USAGE_TAG;
+use crate::{Endpoint, NoBody, NoQuery};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET /usage/verify`
+pub const VERIFY: Endpoint<NoQuery, NoBody, UsageVerification> = Endpoint::new(
+    "get",
+    "/usage/verify",
+    USAGE_TAG,
+    "verify_usage",
+    "Check usage records against the cluster's quota counters",
+)
+.description("Temporary differences are normal while requests are running or their records are being stored.");
+
+/// The comparison of usage records with budget and quota counters.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UsageVerification {
+    /// Whether there are no differences and no gaps.
+    pub agree: bool,
+    /// The number of quota periods that were compared.
+    pub windows: u64,
+    /// The quota periods in which the records and the counter differ.
+    pub differences: Vec<UsageDifference>,
+    /// The time ranges in which records might be missing.
+    pub gaps: Vec<UsageGap>,
+}
+
+/// A quota period in which the usage records and the counter differ. Amounts are in the quota's unit.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UsageDifference {
+    /// The type and ID of the key, user or team that has the quota.
+    pub scope: String,
+    /// The name of the key, user or team.
+    pub name: Option<String>,
+    /// The name of the quota, e.g. `tokens_per_day`.
+    pub quota: String,
+    /// The sequence number of the quota period.
+    pub window: u64,
+    /// The amount counted for completed requests, or `null` if the period has no counter.
+    pub ledger: Option<u64>,
+    /// The amount reserved for running requests.
+    pub pending: u64,
+    /// The total of the usage records.
+    pub rows: u64,
+}
+
+/// A time range in which a node's usage records might be missing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UsageGap {
+    /// The node ID.
+    pub node: u64,
+    /// The start of the range.
+    pub from: String,
+    /// The end of the range.
+    pub to: String,
+}
