@@ -1,7 +1,7 @@
 //! Formats keys, users, teams and their limits for display. The most useful fields come first, and amounts are in
 //! dollars.
 
-use super::output::{cell, pairs};
+use super::output::{cell, pairs, text_cell};
 use base::format::{money, signed_money};
 use serde_json::{Map, Value};
 use store::identity::{LIMITS, quota_rows};
@@ -57,8 +57,13 @@ pub(super) fn models_suffix(quota: &Value) -> String {
 
 /// Formats a scope, using its name if it is known.
 pub(super) fn scope(row: &Value) -> String {
-    let scope = cell(&row["scope"]);
-    match (scope.split_once(':'), row["name"].as_str()) {
+    scope_cell(row["scope"].as_str().unwrap_or_default(), row["name"].as_str())
+}
+
+/// Formats a scope such as `key:ID`, with the name in place of the ID if the name is known.
+pub(super) fn scope_cell(scope: &str, name: Option<&str>) -> String {
+    let scope = text_cell(scope);
+    match (scope.split_once(':'), name) {
         (Some((kind, _)), Some(name)) => format!("{kind}:{name}"),
         _ => scope,
     }
