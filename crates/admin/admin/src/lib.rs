@@ -25,7 +25,9 @@ pub use limits::capacity::Capacity;
 pub use limits::pool_view::{LimitSource, PoolChange, PoolView};
 pub use limits::time_rule_views::TimeRuleView;
 pub use reports::workbook;
-pub use routes::{Admin, AdminKey, Requirement, RouteRule, paths_without_rule, route_roles, route_rules, router};
+pub use routes::{
+    Admin, AdminKey, Requirement, RouteRule, paths_without_rule, price_input, route_roles, route_rules, router,
+};
 pub use settings::model_documents::added_models;
 pub use shared_settings::{BACKUP_ROWS_FILE, SETTING_FILES};
 pub use targets::circuits::CircuitView;

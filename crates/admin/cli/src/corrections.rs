@@ -1,12 +1,14 @@
 //! Displays cost corrections for backdated prices: their preview, their progress and their recorded results.
 
 use super::Context;
-use super::client::Call;
-use super::describe::{label, scope};
+use super::describe::{label, scope_cell};
 use super::failure::Failure;
-use super::output::{cell, table};
-use base::format::signed_money;
-use serde_json::Value;
+use super::output::{sanitize, table, text_cell};
+use admin_api::Response;
+use admin_api::spend::corrections::{
+    self, MonthCorrection, PriceCorrection, PriceCorrectionList, PriceCorrectionPreview,
+};
+use base::format::{money, signed_money};
 use std::time::Duration;
 
 const HEADINGS: [&str; 6] = ["MONTH", "REQUESTS", "BEFORE", "AFTER", "DIFFERENCE", "RECORDED IN"];
@@ -15,58 +17,69 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const POLLS_PER_MESSAGE: u32 = 20;
 const STALLED_POLLS_MAX: u32 = 240;
 
-fn entries<'a>(of: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
-    of[name].as_array().into_iter().flatten()
-}
-
-fn cells(month: &Value) -> [String; 6] {
-    let [before, after] = ["before_nano_usd", "after_nano_usd"].map(|name| month[name].as_i64().unwrap_or(0));
-    let [before, after, difference] = [before, after, after - before].map(signed_money);
-    let estimated =
-        if month["estimated"] == 0 { String::new() } else { format!(" ({} estimated)", month["estimated"]) };
-    [cell(&month["month"]), cell(&month["calls"]) + &estimated, before, after, difference, cell(&month["booked_in"])]
+fn cells(month: &MonthCorrection) -> [String; 6] {
+    let estimated = if month.estimated == 0 { String::new() } else { format!(" ({} estimated)", month.estimated) };
+    [
+        text_cell(month.month.as_str()),
+        format!("{}{estimated}", month.calls),
+        signed_money(month.before_nano_usd),
+        signed_money(month.after_nano_usd),
+        signed_money(month.after_nano_usd - month.before_nano_usd),
+        text_cell(month.booked_in.as_str()),
+    ]
 }
 
 /// Formats the effect of a correction on each month.
-pub(super) fn months(correction: &Value) -> String {
-    match entries(correction, "months").next() {
-        None => "No past requests are affected.".to_owned(),
-        Some(_) => table(&HEADINGS, entries(correction, "months").map(cells)),
+pub(super) fn months(months: &[MonthCorrection]) -> String {
+    if months.is_empty() {
+        "No past requests are affected.".to_owned()
+    } else {
+        table(&HEADINGS, months.iter().map(cells))
     }
 }
 
-pub(super) fn preview(preview: &Value) -> String {
-    let ended = entries(preview, "ended_budgets").map(|budget| {
-        let amounts = ["limit", "used", "used_after"].map(|name| signed_money(budget[name].as_i64().unwrap_or(0)));
-        [scope(budget), label(&cell(&budget["quota"]))].into_iter().chain(amounts)
+pub(super) fn preview(preview: &PriceCorrectionPreview) -> String {
+    let rows = preview.ended_budgets.iter().map(|budget| {
+        let amounts = [budget.limit, budget.used, budget.used_after].map(money);
+        [scope_cell(&budget.scope, budget.name.as_deref()), label(&sanitize(&budget.quota))].into_iter().chain(amounts)
     });
-    let ended = match entries(preview, "ended_budgets").next() {
-        None => "No budget would be exhausted.".to_owned(),
-        Some(_) => format!(
+    let budgets = if preview.ended_budgets.is_empty() {
+        "No budget would be exhausted.".to_owned()
+    } else {
+        format!(
             "These budgets would be exhausted:\n{}",
-            table(&["SCOPE", "BUDGET", "LIMIT", "USED NOW", "USED AFTER"], ended)
-        ),
+            table(&["SCOPE", "BUDGET", "LIMIT", "USED NOW", "USED AFTER"], rows)
+        )
     };
-    format!("{}\n\n{ended}\n\nNothing was changed. Run the command without `--dry-run` to apply it.", months(preview))
+    format!(
+        "{}\n\n{budgets}\n\nNothing was changed. Run the command without `--dry-run` to apply it.",
+        months(&preview.months)
+    )
 }
 
 /// Waits until a correction has processed all requests. Returns `None` if completion cannot be confirmed, in which case
 /// the correction continues in the background.
-pub(super) async fn wait_for_completion(context: &Context, id: &Value) -> Result<Option<Value>, Failure> {
-    let mut last = Value::Null;
-    let mut still = 0;
-    for look in 1.. {
-        let Ok(all) = context.client.json::<Value>(Call::get(&["usage", "corrections"])).await else { break };
-        let Some(one) = entries(&all, "corrections").find(|one| one["id"] == *id).filter(|_| still < STALLED_POLLS_MAX)
-        else {
-            break;
-        };
-        if one["done"] == true {
-            return Ok(Some(one.clone()));
+pub(super) async fn wait_for_completion(
+    context: &Context,
+    id: u64,
+) -> Result<Option<Response<PriceCorrection>>, Failure> {
+    let mut position = None;
+    let mut stalled_polls = 0;
+    for poll in 1.. {
+        let Ok(list) = context.client.call(corrections::LIST.request()).await else { break };
+        let index = list.corrections.iter().position(|correction| correction.id == id);
+        let Some(index) = index.filter(|_| stalled_polls < STALLED_POLLS_MAX) else { break };
+        let correction = &list.corrections[index];
+        if correction.done {
+            // `--output json` prints the correction as the gateway returned it.
+            return Ok(list.json()["corrections"][index].clone().try_into().ok());
         }
-        still = if std::mem::replace(&mut last, one["has_come_to"].clone()) == last { still + 1 } else { 0 };
-        if look % POLLS_PER_MESSAGE == 0 {
-            context.output.progress(&format!("Recalculating past costs (now at {})...", cell(&last)))?;
+        stalled_polls = if correction.has_come_to == position { stalled_polls + 1 } else { 0 };
+        position.clone_from(&correction.has_come_to);
+        if poll % POLLS_PER_MESSAGE == 0 {
+            context
+                .output
+                .progress(&format!("Recalculating past costs (now at {})...", text_cell(position.as_deref())))?;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -78,26 +91,26 @@ pub(super) async fn wait_for_completion(context: &Context, id: &Value) -> Result
 }
 
 pub(super) async fn list(context: &Context) -> Result<(), Failure> {
-    let all: Value = context.client.json(Call::get(&["usage", "corrections"])).await?;
-    context.output.show(&all, |all| {
-        let rows = entries(all, "corrections").flat_map(|one| {
-            entries(one, "months")
-                .map(|month| ["at", "by", "model"].map(|name| cell(&one[name])).into_iter().chain(cells(month)))
-        });
-        let running = entries(all, "corrections").filter(|one| one["done"] != true);
-        let running: String = running
-            .map(|one| {
-                format!(
-                    "\nRecalculating costs for model \"{}\" (now at {}).",
-                    cell(&one["model"]),
-                    cell(&one["has_come_to"])
-                )
-            })
-            .collect();
-        let closed = all["closed_through"].as_str().map_or_else(
-            || "No months are closed.".to_owned(),
-            |month| format!("All months through {month} are closed."),
-        );
-        format!("{}\n\n{closed}{running}", table(&[&["TIME", "CHANGED BY", "MODEL"], &HEADINGS[..]].concat(), rows))
-    })
+    let list = context.client.call(corrections::LIST.request()).await?;
+    context.output.show(&list, |list| render_list(list))
+}
+
+fn render_list(list: &PriceCorrectionList) -> String {
+    let rows = list.corrections.iter().flat_map(|correction| {
+        let labels = [&correction.at, &correction.by, &correction.model].map(|text| text_cell(text.as_str()));
+        correction.months.iter().map(move |month| labels.clone().into_iter().chain(cells(month)))
+    });
+    let running = list.corrections.iter().filter(|correction| !correction.done).map(|correction| {
+        format!(
+            "\nRecalculating costs for model \"{}\" (now at {}).",
+            text_cell(correction.model.as_str()),
+            text_cell(correction.has_come_to.as_deref())
+        )
+    });
+    let running: String = running.collect();
+    let closed = match &list.closed_through {
+        Some(month) => format!("All months through {month} are closed."),
+        None => "No months are closed.".to_owned(),
+    };
+    format!("{}\n\n{closed}{running}", table(&[&["TIME", "CHANGED BY", "MODEL"], &HEADINGS[..]].concat(), rows))
 }

@@ -355,7 +355,8 @@ impl ModelArgs {
             Err(failure) if is_price_only => return Err(failure),
             Err(failure) => return Err(price_step_failed(failure, model, is_new)),
         };
-        let row = ["price".to_owned(), price::summary(&shown["price"])];
+        let row =
+            ["price".to_owned(), price::summary(&serde_json::from_value(shown["price"].clone()).unwrap_or_default())];
         context.output.show(&shown, |shown| render_model(shown, vec![row]))
     }
 }

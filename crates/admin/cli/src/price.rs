@@ -5,12 +5,14 @@ mod display;
 mod import;
 mod set;
 
-use super::client::Call;
 use super::failure::Failure;
-use super::time_range::entries;
 use super::{Context, corrections};
+use admin_api::Response;
+use admin_api::spend::corrections::PriceCorrection;
+use admin_api::spend::prices::{self, ModelPrice, SetPriceResult};
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 pub(super) use set::parse_token_price;
 use std::path::PathBuf;
 
@@ -62,9 +64,9 @@ pub(super) enum PriceCommand {
 }
 
 /// Formats the input and output price for one line of text.
-pub(super) fn summary(price: &Value) -> String {
+pub(super) fn summary(price: &ModelPrice) -> String {
     match display::standard_prices(price) {
-        _ if price["free"] == true => "free".to_owned(),
+        _ if price.free => "free".to_owned(),
         [input, output, _] if input == "$0" && output == "$0" => display::extra_prices(price),
         [input, output, _] => format!("{input} input, {output} output per million tokens"),
     }
@@ -72,68 +74,77 @@ pub(super) fn summary(price: &Value) -> String {
 
 /// Describes the price that applies to a model now.
 pub(super) async fn current(context: &Context, model: &str) -> Result<String, Failure> {
-    let listed: Value = context.client.json(Call::get(&["prices"])).await?;
-    Ok(match active_price(&listed, model, base::clock::wall_us()) {
+    let list = context.client.call(prices::LIST.request()).await?;
+    Ok(match active_price(&list.prices, model, base::clock::wall_us()) {
         Some(price) => summary(price),
-        None if entries(&listed, "without_price").any(|name| name == model) => "not set".to_owned(),
+        None if list.without_price.iter().any(|name| name == model) => "not set".to_owned(),
         // The price belongs to a target, an upstream model or each model behind a pattern.
         None => "see `gateway model price list`".to_owned(),
     })
 }
 
 /// Returns the newest stored price that has started, or else the first undated one: configured, then built in.
-fn active_price<'a>(listed: &'a Value, model: &str, now_us: u64) -> Option<&'a Value> {
-    let prices: Vec<&Value> = entries(listed, "prices").filter(|price| price["model"] == model).collect();
-    let dated = prices.iter().filter_map(|price| Some((super::output::wall_us(price["from"].as_str()?)?, *price)));
+fn active_price<'a>(prices: &'a [ModelPrice], model: &str, now_us: u64) -> Option<&'a ModelPrice> {
+    let mut prices = prices.iter().filter(|price| price.model == model);
+    let dated = prices.clone().filter_map(|price| Some((super::output::wall_us(price.from.as_deref()?)?, price)));
     let newest = dated.filter(|(from_us, _)| *from_us <= now_us).max_by_key(|(from_us, _)| *from_us);
-    newest.map(|(_, price)| price).or_else(|| prices.iter().copied().find(|price| price["from"].is_null()))
+    newest.map(|(_, price)| price).or_else(|| prices.find(|price| price.from.is_none()))
 }
 
 impl PriceCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
-            PriceCommand::List => {
-                let mut answer: Value = context.client.json(Call::get(&["prices"])).await?;
-                let mut prices = answer["prices"].take();
-                let without = answer["without_price"].as_array().into_iter().flatten();
-                // List each model without a price as a row with empty price columns.
-                let without = without.map(|model| json!({ "model": model, "from": null, "source": null }));
-                prices.as_array_mut().into_iter().for_each(|prices| prices.extend(without.clone()));
-                context
-                    .output
-                    .show(&prices, |prices| display::render_list(prices.as_array().map_or(&[], Vec::as_slice)))
-            }
-            PriceCommand::Set(args) => {
-                let path = ["prices", &args.model];
-                let call = Call::put(&path, &args.body());
-                let mut set: Value =
-                    context.client.json(if args.dry_run { call.with_long_timeout() } else { call }).await?;
-                if set["correction"].is_u64()
-                    && let Some(done) = corrections::wait_for_completion(context, &set["correction"]).await?
-                {
-                    set["corrected"] = done;
-                }
-                context.output.show(&set, |set| {
-                    let more = set
-                        .get("preview")
-                        .map(corrections::preview)
-                        .or_else(|| set.get("corrected").map(corrections::months));
-                    display::render_list(std::slice::from_ref(set))
-                        + &more.map(|more| format!("\n\n{more}")).unwrap_or_default()
-                })?;
-                context.output.notes(&set)
-            }
+            PriceCommand::List => list(context).await,
+            PriceCommand::Set(args) => set_price(context, &args).await,
             PriceCommand::Import { file, all, replace, dry_run } => {
                 import::run(context, &file, &import::PriceImportOptions { all, replace, dry_run }).await
             }
             PriceCommand::Update { accept } => import::update(context, accept).await,
             PriceCommand::Builtin { action } => builtin::run(context, action).await,
             PriceCommand::Delete { model } => {
-                let removed: Value = context.client.json(Call::delete(&["prices", &model])).await?;
+                let removed = context.client.call(prices::DELETE.request().at(&model)).await?;
                 context.output.show(&removed, |_| format!("Deleted the stored prices of model \"{model}\"."))
             }
         }
     }
+}
+
+async fn list(context: &Context) -> Result<(), Failure> {
+    let list = context.client.call(prices::LIST.request()).await?;
+    // The JSON output has the prices as the gateway returned them, followed by a row for each model without a price.
+    let mut rows = list.json()["prices"].as_array().cloned().unwrap_or_default();
+    rows.extend(list.without_price.iter().map(|model| json!({ "model": model, "from": null, "source": null })));
+    context.output.show(&rows, |_| display::render_list(&list.prices, &list.without_price))
+}
+
+/// The output of `gateway model price set`.
+#[derive(Serialize)]
+struct SetOutput {
+    #[serde(flatten)]
+    result: Response<SetPriceResult>,
+    /// The completed correction of past costs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    corrected: Option<Response<PriceCorrection>>,
+}
+
+async fn set_price(context: &Context, args: &set::SetArgs) -> Result<(), Failure> {
+    let request = prices::SET.with_body(&args.body()).at(&args.model);
+    let result =
+        if args.dry_run { context.client.call_slow(request).await? } else { context.client.call(request).await? };
+    let corrected = match result.correction {
+        Some(id) => corrections::wait_for_completion(context, id).await?,
+        None => None,
+    };
+    let output = SetOutput { result, corrected };
+    context.output.show(&output, |SetOutput { result, corrected }| {
+        let price = display::render_list(std::slice::from_ref(&result.price), &[]);
+        match (&result.preview, corrected) {
+            (Some(preview), _) => format!("{price}\n\n{}", corrections::preview(preview)),
+            (None, Some(correction)) => format!("{price}\n\n{}", corrections::months(&correction.months)),
+            (None, None) => price,
+        }
+    })?;
+    context.output.print_notes(&output.result.notes)
 }
 
 #[cfg(test)]
@@ -142,14 +153,14 @@ mod tests {
 
     #[test]
     fn the_price_in_effect_is_the_newest_that_has_started() {
-        let listed = json!({ "prices": [
-            { "model": "m", "from": "1970-01-01T00:00:10Z", "id": "first" },
-            { "model": "m", "from": "1970-01-01T00:00:20.5Z", "id": "second" },
-            { "model": "m", "from": null, "id": "configured" },
-        ] });
-        let at =
-            |seconds: u64| active_price(&listed, "m", seconds * 1_000_000).unwrap()["id"].as_str().unwrap().to_owned();
+        let prices = json!([
+            { "model": "m", "from": "1970-01-01T00:00:10Z", "source": "first" },
+            { "model": "m", "from": "1970-01-01T00:00:20.5Z", "source": "second" },
+            { "model": "m", "from": null, "source": "configured" },
+        ]);
+        let prices: Vec<ModelPrice> = serde_json::from_value(prices).unwrap();
+        let at = |seconds: u64| active_price(&prices, "m", seconds * 1_000_000).unwrap().source.clone();
         assert_eq!([5, 20, 21].map(at), ["configured", "first", "second"]);
-        assert_eq!(active_price(&listed, "other", 0), None);
+        assert_eq!(active_price(&prices, "other", 0), None);
     }
 }

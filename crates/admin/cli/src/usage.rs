@@ -5,14 +5,17 @@ mod reconcile;
 mod report_table;
 
 use super::Context;
-use super::client::Call;
-use super::describe::scope;
+use super::describe::{amount, label, scope_cell};
 use super::failure::Failure;
-use super::output::{cell, sanitize, table};
+use super::output::{sanitize, table, text_cell};
+use admin_api::Period;
+use admin_api::spend::corrections::{CLOSE_MONTH, CloseMonthRequest};
+use admin_api::spend::usage::{self, ListUsageQuery, UsageRecord};
+use admin_api::spend::usage_summary::{self, UsageFilter, UsageSummaryQuery};
+use admin_api::spend::usage_verification::{UsageVerification, VERIFY};
 use base::format::{count, duration, plural};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::Value;
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Seek, Write};
 use std::path::PathBuf;
@@ -143,20 +146,27 @@ pub(super) struct UsageFilterArgs {
     tag: Option<String>,
     /// Include only the N rows with the highest cost.
     #[arg(long, value_name = "N", help_heading = FILTERS_HEADING)]
-    top: Option<String>,
+    top: Option<u64>,
 }
 
 impl UsageFilterArgs {
-    fn query_params(&self) -> [(&'static str, &Option<String>); 7] {
-        [
-            ("key", &self.key),
-            ("user", &self.user),
-            ("team", &self.team),
-            ("model", &self.model),
-            ("provider", &self.provider),
-            ("tag", &self.tag),
-            ("top", &self.top),
-        ]
+    /// Returns the name of the first filter that is set.
+    fn first_name(&self) -> Option<&'static str> {
+        let filters = [
+            ("key", self.key.is_some()),
+            ("user", self.user.is_some()),
+            ("team", self.team.is_some()),
+            ("model", self.model.is_some()),
+            ("provider", self.provider.is_some()),
+            ("tag", self.tag.is_some()),
+            ("top", self.top.is_some()),
+        ];
+        filters.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
+    }
+
+    fn into_filter(self) -> UsageFilter {
+        let Self { key, user, team, model, provider, tag, top } = self;
+        UsageFilter { key, user, team, model, provider, tag, top }
     }
 }
 
@@ -172,65 +182,74 @@ pub(super) enum RowFormat {
 
 impl UsageCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let (when, by, only, format, out) = match self {
+        match self {
             UsageCommand::Export { from, to, through, month, by, only, format, out } => {
-                ([("from", from), ("to", to), ("through", through), ("month", month)], by, only, format, out)
+                export(context, Period { from, to, month, through }, &by, *only, format, out).await
             }
             UsageCommand::List { key, model, from, to, limit } => {
-                let call = Call::get(&["usage"]).query("latest", Some(true)).query("limit", Some(limit));
-                let call = call.query("key", key).query("model", model).query("from", from).query("to", to);
-                let found: Value = context.client.json(call).await?;
-                return context.output.show(&found, |found| render_attempts(&found["usage"]));
+                let period = Period { from, to, month: None, through: None };
+                let limit = Some(limit.into());
+                let query = ListUsageQuery { period, after: None, limit, format: None, latest: true, key, model };
+                let page = context.client.call(usage::LIST.with_query(&query)).await?;
+                context.output.show(&page, |page| render_attempts(&page.usage))
             }
-            UsageCommand::Reconcile(args) => return args.run(context).await,
-            UsageCommand::Corrections => return super::corrections::list(context).await,
-            UsageCommand::Close { month } => return close(context, &month).await,
-            UsageCommand::Show { id } => return show(context, &id).await,
-            UsageCommand::Verify { wait } => return verify(context, wait).await,
-        };
-        let as_workbook = match (format, &out) {
-            (Some(RowFormat::Xlsx), Some(path)) => Some(path.clone()),
-            (Some(RowFormat::Xlsx), None) => {
-                return Err(Failure::Usage(
-                    "`--format xlsx` requires an output file. Add `--out report.xlsx`.".to_owned(),
-                ));
-            }
-            _ => None,
-        };
-        let is_read = out.is_none() && std::io::stdout().is_terminal() && context.output.is_table();
-        let as_table = format.map_or(is_read && !by.is_empty(), |format| format == RowFormat::Table);
-        if as_table && (by.is_empty() || out.is_some()) {
-            return Err(Failure::Usage(
-                "`--format table` shows totals in the terminal. Use it with `--by`, e.g. `--by month`, and without \
-                 `--out`."
-                    .to_owned(),
-            ));
+            UsageCommand::Reconcile(args) => args.run(context).await,
+            UsageCommand::Corrections => super::corrections::list(context).await,
+            UsageCommand::Close { month } => close(context, month).await,
+            UsageCommand::Show { id } => show(context, &id).await,
+            UsageCommand::Verify { wait } => verify(context, wait).await,
         }
-        let format = match format {
-            Some(RowFormat::Json) => "json",
-            Some(RowFormat::Focus) => "focus",
-            None if !context.output.is_table() => "json",
-            Some(RowFormat::Csv | RowFormat::Xlsx | RowFormat::Table) | None => "csv",
-        };
-        let is_sum = !by.is_empty() || format == "focus";
-        if let Some((name, _)) = only.query_params().iter().find(|(_, value)| value.is_some() && !is_sum) {
-            return Err(Failure::Usage(format!("`--{name}` applies only to totals. Add `--by`, e.g. `--by month`.")));
-        }
-        let path: &[&str] = if is_sum { &["usage", "summary"] } else { &["usage"] };
-        let mut call =
-            Call::get(path).query("by", (!by.is_empty()).then(|| by.join(","))).query("format", Some(format));
-        for (name, value) in when.iter().map(|(name, value)| (*name, value)).chain(only.query_params()) {
-            call = call.query(name, value.as_ref());
-        }
-        let answer = context.client.stream(call).await?;
-        if as_table {
-            let rows = answer.bytes().await.map_err(|error| {
-                Failure::Unreachable(format!("The report download was interrupted: {error}. Try again."))
-            })?;
-            return writeln!(std::io::stdout(), "{}", report_table::as_table(&rows)?).or_else(ignore_broken_pipe);
-        }
-        save_export(answer, out, as_workbook).await
     }
+}
+
+async fn export(
+    context: &Context,
+    period: Period,
+    by: &[String],
+    filters: UsageFilterArgs,
+    format: Option<RowFormat>,
+    out: Option<PathBuf>,
+) -> Result<(), Failure> {
+    let workbook_path = match (format, &out) {
+        (Some(RowFormat::Xlsx), Some(path)) => Some(path.clone()),
+        (Some(RowFormat::Xlsx), None) => {
+            return Err(Failure::Usage("`--format xlsx` requires an output file. Add `--out report.xlsx`.".to_owned()));
+        }
+        _ => None,
+    };
+    let is_interactive = out.is_none() && std::io::stdout().is_terminal() && context.output.is_table();
+    let as_table = format.map_or(is_interactive && !by.is_empty(), |format| format == RowFormat::Table);
+    if as_table && (by.is_empty() || out.is_some()) {
+        return Err(Failure::Usage(
+            "`--format table` shows totals in the terminal. Use it with `--by`, e.g. `--by month`, and without \
+             `--out`."
+                .to_owned(),
+        ));
+    }
+    let is_summary = !by.is_empty() || format == Some(RowFormat::Focus);
+    let format = match format {
+        Some(RowFormat::Json) => "json",
+        Some(RowFormat::Focus) => "focus",
+        None if !context.output.is_table() => "json",
+        Some(RowFormat::Csv | RowFormat::Xlsx | RowFormat::Table) | None => "csv",
+    };
+    let format = Some(format.to_owned());
+    let call = if is_summary {
+        let by = (!by.is_empty()).then(|| by.join(","));
+        usage_summary::GET.with_query(&UsageSummaryQuery { period, by, format, filter: filters.into_filter() }).into()
+    } else if let Some(name) = filters.first_name() {
+        return Err(Failure::Usage(format!("`--{name}` applies only to totals. Add `--by`, e.g. `--by month`.")));
+    } else {
+        usage::LIST.with_query(&ListUsageQuery { period, format, ..ListUsageQuery::default() }).into()
+    };
+    let response = context.client.stream(call).await?;
+    if as_table {
+        let rows = response.bytes().await.map_err(|error| {
+            Failure::Unreachable(format!("The report download was interrupted: {error}. Try again."))
+        })?;
+        return writeln!(std::io::stdout(), "{}", report_table::as_table(&rows)?).or_else(ignore_broken_pipe);
+    }
+    save_export(response, out, workbook_path).await
 }
 
 /// Streams an export to `out` or to standard output. A workbook is converted from a temporary CSV file.
@@ -280,17 +299,18 @@ async fn save_export(
     }
 }
 
-async fn close(context: &Context, month: &str) -> Result<(), Failure> {
-    context.confirm(&format!("This permanently closes {month} and all earlier months"), month)?;
-    let closed: Value =
-        context.client.json(Call::put(&["usage", "closed"], &serde_json::json!({ "month": month }))).await?;
-    context.output.show(&closed, |closed| format!("Closed all months through {}.", cell(&closed["closed_through"])))
+async fn close(context: &Context, month: String) -> Result<(), Failure> {
+    context.confirm(&format!("This permanently closes {month} and all earlier months"), &month)?;
+    let closed = context.client.call(CLOSE_MONTH.with_body(&CloseMonthRequest { month })).await?;
+    context
+        .output
+        .show(&closed, |closed| format!("Closed all months through {}.", text_cell(closed.closed_through.as_deref())))
 }
 
 /// Prints the attempts of a request. Its usage records are written within a second of its completion.
 async fn show(context: &Context, id: &str) -> Result<(), Failure> {
     let id = id.trim();
-    let found: Result<Value, Failure> = context.client.json(Call::get(&["usage", id])).await;
+    let found = context.client.call(usage::GET_REQUEST.request().at(id)).await;
     let found = found.map_err(|failure| match failure {
         Failure::Refused(why) => Failure::Refused(format!(
             "{}. Requests that are still running or that the gateway rejected have no usage record. To find out \
@@ -300,24 +320,10 @@ async fn show(context: &Context, id: &str) -> Result<(), Failure> {
         )),
         other => other,
     })?;
-    context.output.show(&found, |found| render_attempts(&found["calls"]))
+    context.output.show(&found, |found| render_attempts(&found.calls))
 }
 
-fn render_attempts(all: &Value) -> String {
-    let columns = [
-        "started_at",
-        "status",
-        "http_status",
-        "key",
-        "model",
-        "provider",
-        "prompt_tokens",
-        "completion_tokens",
-        "latency_us",
-        "queue_wait_us",
-        "request_id",
-        "provider_request_id",
-    ];
+fn render_attempts(records: &[UsageRecord]) -> String {
     let head = [
         "TIME",
         "STATUS",
@@ -332,23 +338,29 @@ fn render_attempts(all: &Value) -> String {
         "REQUEST ID",
         "PROVIDER REQUEST ID",
     ];
-    let shown = |call: &Value, column: &str| match (column, call[column].as_u64()) {
-        ("started_at", Some(at)) => base::format::time(at),
-        ("status", _) => status(&call[column]),
-        ("prompt_tokens", Some(0)) if call["units"].is_string() => cell(&call["units"]),
-        ("prompt_tokens", Some(tokens)) if call["units"].is_string() => {
-            format!("{}, {}", count(tokens), cell(&call["units"]))
-        }
-        ("prompt_tokens" | "completion_tokens", Some(tokens)) => count(tokens),
-        ("latency_us" | "queue_wait_us", Some(took)) => duration(took),
-        _ => cell(&call[column]),
-    };
-    table(&head, all.as_array().into_iter().flatten().map(|call| columns.map(|column| shown(call, column))))
+    table(&head, records.iter().map(attempt_cells))
 }
 
-/// Returns the display name of a usage record's status.
-fn status(status: &Value) -> String {
-    base::format::usage_status(&cell(status)).to_owned()
+fn attempt_cells(record: &UsageRecord) -> [String; 12] {
+    let input = match (record.prompt_tokens, record.units.as_deref()) {
+        (0, Some(units)) => text_cell(units),
+        (tokens, Some(units)) => format!("{}, {}", count(tokens), text_cell(units)),
+        (tokens, None) => count(tokens),
+    };
+    [
+        base::format::time(record.started_at),
+        text_cell(base::format::usage_status(&record.status)),
+        record.http_status.to_string(),
+        text_cell(record.key.clone().into_value_or_empty().as_deref()),
+        text_cell(record.model.as_str()),
+        text_cell(record.provider.as_str()),
+        input,
+        count(record.completion_tokens),
+        duration(record.latency_us),
+        duration(record.queue_wait_us),
+        text_cell(record.request_id.as_str()),
+        text_cell(record.provider_request_id.as_deref()),
+    ]
 }
 
 /// Converts a write error to a failure. A broken pipe, as with `| head`, is not an error.
@@ -358,22 +370,21 @@ fn ignore_broken_pipe(error: std::io::Error) -> Result<(), Failure> {
 
 /// Polls until the usage records match the ledger or `wait` elapses.
 async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
-    let asking = async {
+    let polling = async {
         loop {
-            let found: Value = context.client.json(Call::get(&["usage", "verify"])).await?;
-            let passes = found["differences"].as_array().is_some_and(|differences| !differences.is_empty());
-            if !passes {
-                return Ok(found);
+            let result = context.client.call(VERIFY.request()).await?;
+            if result.differences.is_empty() {
+                return Ok::<_, Failure>(result);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let found = match tokio::time::timeout(wait, asking).await {
-        Ok(found) => found?,
-        Err(_) => context.client.json(Call::get(&["usage", "verify"])).await?,
+    let result = match tokio::time::timeout(wait, polling).await {
+        Ok(result) => result?,
+        Err(_) => context.client.call(VERIFY.request()).await?,
     };
-    context.output.show(&found, render_verification)?;
-    match found["agree"] == true {
+    context.output.show(&result, |result| render_verification(result))?;
+    match result.agree {
         true => Ok(()),
         false => Err(Failure::Unhealthy(
             "Usage records do not match the budget and quota counters, or some records are missing. See the details \
@@ -383,28 +394,25 @@ async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
     }
 }
 
-fn render_verification(found: &Value) -> String {
-    let rows = |name: &str, columns: &[&str]| -> Vec<Vec<String>> {
-        let rows = found[name].as_array().into_iter().flatten();
-        rows.map(|row| columns.iter().map(|column| cell(&row[column])).collect()).collect()
-    };
-    let verdict = if found["agree"] == true { " Usage records match the budget and quota counters." } else { "" };
-    let mut text = format!("Compared {}.{verdict}", plural(found["windows"].as_u64().unwrap_or(0), "quota period"));
-    let mut differences = rows("differences", &["scope", "quota", "window", "ledger", "pending", "rows"]);
-    for (shown, row) in differences.iter_mut().zip(found["differences"].as_array().into_iter().flatten()) {
-        shown[0] = scope(row);
-        for (shown, name) in shown[3..].iter_mut().zip(["ledger", "pending", "rows"]) {
-            *shown = super::describe::amount(&cell(&row["quota"]), &row[name]);
-        }
-        shown[1] = super::describe::label(&shown[1]);
-    }
-    if !differences.is_empty() {
+fn render_verification(result: &UsageVerification) -> String {
+    let verdict = if result.agree { " Usage records match the budget and quota counters." } else { "" };
+    let mut text = format!("Compared {}.{verdict}", plural(result.windows, "quota period"));
+    if !result.differences.is_empty() {
+        let rows = result.differences.iter().map(|difference| {
+            let scope = scope_cell(&difference.scope, difference.name.as_deref());
+            let amounts = [difference.ledger, Some(difference.pending), Some(difference.rows)];
+            let amounts = amounts.map(|value| amount(&difference.quota, &value.into()));
+            [scope, label(&sanitize(&difference.quota)), difference.window.to_string()].into_iter().chain(amounts)
+        });
         let head = ["SCOPE", "QUOTA", "PERIOD", "COUNTER", "RESERVED", "RECORDED"];
-        text.push_str(&format!("\n\n{}", table(&head, differences)));
+        text.push_str(&format!("\n\n{}", table(&head, rows)));
     }
-    let gaps = rows("gaps", &["node", "from", "to"]);
-    if !gaps.is_empty() {
-        text.push_str(&format!("\n\n{}", table(&["NODE WITH MISSING RECORDS", "FROM", "TO"], gaps)));
+    if !result.gaps.is_empty() {
+        let rows = result
+            .gaps
+            .iter()
+            .map(|gap| [gap.node.to_string(), text_cell(gap.from.as_str()), text_cell(gap.to.as_str())]);
+        text.push_str(&format!("\n\n{}", table(&["NODE WITH MISSING RECORDS", "FROM", "TO"], rows)));
     }
     text
 }
@@ -420,10 +428,13 @@ mod tests {
             json!({ "scope": "key:0a", "quota": "tokens_per_day", "window": 7, "ledger": 5, "pending": 0, "rows": 4 });
         let found =
             json!({ "windows": 2, "differences": [difference], "gaps": [{ "node": 1, "from": "a", "to": "b" }] });
-        let text = render_verification(&found).split_whitespace().collect::<Vec<_>>().join(" ");
+        let text = render_verification(&serde_json::from_value(found).unwrap())
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
         assert!(text.contains("key:0a tokens_per_day 7 5 0 4") && text.ends_with("TO 1 a b"), "{text}");
         assert_eq!(
-            render_verification(&json!({ "windows": 2, "differences": [], "gaps": [], "agree": true })),
+            render_verification(&UsageVerification { windows: 2, agree: true, ..UsageVerification::default() }),
             "Compared 2 quota periods. Usage records match the budget and quota counters."
         );
     }
@@ -431,7 +442,8 @@ mod tests {
     #[test]
     fn a_providers_error_is_shown_as_an_upstream_error() {
         for (status, http_status) in [("refused", 400), ("failed", 500)] {
-            let text = render_attempts(&json!([{ "status": status, "http_status": http_status }]));
+            let text =
+                render_attempts(&[UsageRecord { status: status.to_owned(), http_status, ..UsageRecord::default() }]);
             assert!(text.contains("upstream error") && !text.contains(status), "{text}");
         }
     }

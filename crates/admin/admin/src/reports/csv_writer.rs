@@ -4,6 +4,9 @@ use csv::{QuoteStyle, Writer, WriterBuilder};
 use std::borrow::Cow;
 use std::fmt::Display;
 
+/// The `Content-Type` of a CSV response.
+pub(crate) const CSV: &str = "text/csv; charset=utf-8";
+
 const INFALLIBLE: &str = "writing to memory cannot fail";
 
 /// One cell of a row.

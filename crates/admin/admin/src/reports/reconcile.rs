@@ -1,9 +1,9 @@
 //! Compares one day of a provider's invoice with that day's recorded requests, and explains the differences as far as
 //! the data allows. This module performs no I/O.
 
+use admin_api::spend::invoices::{InvoiceComparison, InvoiceDifferenceReason, InvoiceLine};
 use base::format::{self, plural, signed_money};
 use gateway_config::prices::ServiceClass;
-use serde::Serialize;
 use std::collections::BTreeMap;
 use store::usage::ProviderDay;
 
@@ -51,34 +51,12 @@ const USAGE_WORDS: [&str; 37] = [
     "on",
 ];
 
-/// One line of an invoice.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct InvoiceLine {
-    /// The provider's name for the item, e.g. `priority | gpt-5-2025-08-07, input`.
-    pub(crate) item: String,
-    pub(crate) cost_nano_usd: Option<i64>,
-    pub(crate) tokens: Option<u64>,
-    /// The number of possibly rounded lines in the file that this line aggregates.
-    pub(crate) rounded: u64,
-}
-
-/// The billed and recorded totals for one model on one day.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct InvoiceComparison {
-    pub(crate) model: String,
-    pub(crate) billed_nano_usd: i64,
-    pub(crate) booked_nano_usd: i64,
-    pub(crate) billed_tokens: Option<u64>,
-    pub(crate) booked_tokens: u64,
-    /// The reasons for the difference; empty if the totals agree.
-    pub(crate) reasons: Vec<Reason>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Reason {
-    /// The kind of reason: `price`, `class`, `outside`, `broken`, `not_billed` or `unknown`.
-    pub(crate) kind: &'static str,
-    pub(crate) what: String,
+/// The billed and recorded totals of some invoice lines and requests.
+struct Totals {
+    billed_nano_usd: i64,
+    booked_nano_usd: i64,
+    billed_tokens: Option<u64>,
+    booked_tokens: u64,
 }
 
 /// Extracts the normalized model name and the service tier from a name. For example, `Claude Opus 4.6` and
@@ -103,7 +81,7 @@ pub(crate) fn parse_item_name(name: &str) -> (String, &'static str) {
 }
 
 /// Compares one day's invoice lines with its recorded requests. `calls` must use the provider's model names.
-pub(crate) fn compare(lines: &[InvoiceLine], calls: &[ProviderDay]) -> Vec<InvoiceComparison> {
+pub(crate) fn compare(day: &str, lines: &[InvoiceLine], calls: &[ProviderDay]) -> Vec<InvoiceComparison> {
     let mut models: BTreeMap<String, (Vec<&InvoiceLine>, Vec<&ProviderDay>)> = BTreeMap::new();
     lines.iter().for_each(|line| models.entry(parse_item_name(&line.item).0).or_default().0.push(line));
     // An export that is not split by model contains only the day's total.
@@ -113,38 +91,48 @@ pub(crate) fn compare(lines: &[InvoiceLine], calls: &[ProviderDay]) -> Vec<Invoi
     }
     let compared = models.into_values().map(|(lines, calls)| {
         let named = calls.first().map(|call| &call.model).or(lines.first().map(|line| &line.item)).filter(|_| is_split);
-        let mut one = InvoiceComparison {
-            model: named.map_or("all models", |name| name.split(',').next().unwrap_or(name)).to_owned(),
-            ..compute_totals(&lines, &calls)
+        let totals = compute_totals(&lines, &calls);
+        let reasons: Vec<_> = if is_within_tolerance(&totals, &lines) {
+            Vec::new()
+        } else {
+            ServiceClass::ALL.iter().flat_map(|class| explain_tier(class.name(), is_split, &lines, &calls)).collect()
         };
-        if !is_within_tolerance(&one, &lines) {
-            one.reasons = ServiceClass::ALL
-                .iter()
-                .flat_map(|class| explain_tier(class.name(), is_split, &lines, &calls))
-                .collect();
+        let Totals { billed_nano_usd, booked_nano_usd, billed_tokens, booked_tokens } = totals;
+        InvoiceComparison {
+            day: day.to_owned(),
+            model: named.map_or("all models", |name| name.split(',').next().unwrap_or(name)).to_owned(),
+            billed_nano_usd,
+            booked_nano_usd,
+            billed_tokens,
+            booked_tokens,
+            agrees: reasons.is_empty(),
+            reasons,
         }
-        one
     });
     compared.collect()
 }
 
-fn compute_totals(lines: &[&InvoiceLine], calls: &[&ProviderDay]) -> InvoiceComparison {
-    InvoiceComparison {
+fn compute_totals(lines: &[&InvoiceLine], calls: &[&ProviderDay]) -> Totals {
+    Totals {
         billed_nano_usd: lines.iter().filter_map(|line| line.cost_nano_usd).fold(0, i64::saturating_add),
         billed_tokens: lines.iter().filter_map(|line| line.tokens).reduce(u64::saturating_add),
         booked_nano_usd: calls.iter().map(|call| call.cost_nano_usd).sum(),
         booked_tokens: calls.iter().map(|call| call.tokens).sum(),
-        ..InvoiceComparison::default()
     }
 }
 
-fn is_within_tolerance(sums: &InvoiceComparison, lines: &[&InvoiceLine]) -> bool {
+fn is_within_tolerance(sums: &Totals, lines: &[&InvoiceLine]) -> bool {
     let rounded = lines.iter().map(|line| line.rounded).fold(1, u64::saturating_add);
     sums.billed_nano_usd.abs_diff(sums.booked_nano_usd) <= HALF_CENT.saturating_mul(rounded)
 }
 
 /// Explains why the totals differ for one service tier of a model.
-fn explain_tier(class: &str, is_split: bool, all_lines: &[&InvoiceLine], all_calls: &[&ProviderDay]) -> Vec<Reason> {
+fn explain_tier(
+    class: &str,
+    is_split: bool,
+    all_lines: &[&InvoiceLine],
+    all_calls: &[&ProviderDay],
+) -> Vec<InvoiceDifferenceReason> {
     let lines: Vec<&InvoiceLine> =
         all_lines.iter().copied().filter(|line| parse_item_name(&line.item).1 == class).collect();
     let calls: Vec<&ProviderDay> = all_calls
@@ -160,7 +148,8 @@ fn explain_tier(class: &str, is_split: bool, all_lines: &[&InvoiceLine], all_cal
     let billed = signed_money(own.billed_nano_usd);
     let has_all_tokens = all.billed_tokens == Some(all.booked_tokens);
     let mut reasons = Vec::new();
-    let mut add_reason = |kind: &'static str, what: String| reasons.push(Reason { kind, what });
+    let mut add_reason =
+        |kind: &'static str, what: String| reasons.push(InvoiceDifferenceReason { kind: kind.to_owned(), what });
     if all_calls.is_empty() {
         add_reason("outside", format!("{billed} was billed for a model that the gateway did not call under this name"));
     } else if all_lines.is_empty() {
@@ -192,12 +181,7 @@ fn explain_tier(class: &str, is_split: bool, all_lines: &[&InvoiceLine], all_cal
 }
 
 /// Explains a cost difference that is not caused by a missing model or a mismatched service tier.
-fn explain_cost(
-    class: &str,
-    own: &InvoiceComparison,
-    calls: &[&ProviderDay],
-    add_reason: &mut impl FnMut(&'static str, String),
-) {
+fn explain_cost(class: &str, own: &Totals, calls: &[&ProviderDay], add_reason: &mut impl FnMut(&'static str, String)) {
     let is_standard = class == "standard";
     let count = |is: fn(&ProviderDay) -> bool| calls.iter().filter(|call| is(call)).map(|call| call.calls).sum::<u64>();
     let unpriced = count(|call| call.is_unpriced);
@@ -235,7 +219,7 @@ fn explain_cost(
 
 /// Uses the invoice's token count to distinguish differences in usage from differences in price.
 fn explain_by_tokens(
-    own: &InvoiceComparison,
+    own: &Totals,
     tokens: u64,
     (of_price, unpriced): (&'static str, u64),
     calls: &[&ProviderDay],
@@ -312,6 +296,7 @@ mod tests {
     #[test]
     fn each_difference_has_its_reason() {
         let line = |item: &str, cost: i64, tokens: Option<u64>| InvoiceLine {
+            day: "2026-11-23".into(),
             item: item.into(),
             cost_nano_usd: Some(cost),
             tokens,
@@ -339,8 +324,9 @@ mod tests {
             (vec![line("priority | m", 20 * USD, Some(1_000))], vec![&ours], &["class", "class"]),
             (vec![line("other", USD, None)], vec![&ours], &["not_billed", "outside"]),
         ] {
-            let compared = compare(&lines, &calls.into_iter().cloned().collect::<Vec<_>>());
-            let kinds: Vec<&str> = compared.iter().flat_map(|one| &one.reasons).map(|reason| reason.kind).collect();
+            let compared = compare("2026-11-23", &lines, &calls.into_iter().cloned().collect::<Vec<_>>());
+            let kinds: Vec<&str> =
+                compared.iter().flat_map(|one| &one.reasons).map(|reason| reason.kind.as_str()).collect();
             assert_eq!(kinds, expected, "{lines:?}: {compared:?}");
         }
     }

@@ -2,16 +2,17 @@
 //! months, which can no longer change. The leader processes the corrections.
 
 use super::Admin;
-use super::fields::Fields;
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use super::handler::{BodyInput, Input, Outcome, Reply};
+use crate::error::AdminError;
+use admin_api::spend::corrections::{
+    BudgetExhaustion, CloseMonthRequest, ClosedMonths, MonthCorrection, PriceCorrection, PriceCorrectionList,
+    PriceCorrectionPreview,
+};
+use axum::extract::State;
 use base::clock::wall_us;
-use http::StatusCode;
 use jobs::{Job, Schedule};
 use ledger::entry::Op;
 use raft::ProposeError;
-use serde_json::{Value, json as value};
 use std::time::Duration;
 use store::corrections::{self, BudgetWindow, Budgets, Changes, Correction, Corrector, PriceHistory, PriceNames};
 use store::db::sql::sql;
@@ -58,7 +59,11 @@ pub(super) async fn notes(admin: &Admin, history: &PriceHistory, new: &StoredPri
 }
 
 /// Returns the changes that a price would make, and the budgets that it would exhaust.
-pub(super) async fn preview(admin: &Admin, prices: PriceHistory, new: StoredPrice) -> Result<Value, StoreError> {
+pub(super) async fn preview(
+    admin: &Admin,
+    prices: PriceHistory,
+    new: StoredPrice,
+) -> Result<PriceCorrectionPreview, StoreError> {
     let own = admin.clone();
     let changes = admin.identity.report(ReportSize::Sum, move |_| async move {
         let other_names = |model: &str| other_names(&own, model);
@@ -68,55 +73,69 @@ pub(super) async fn preview(admin: &Admin, prices: PriceHistory, new: StoredPric
     });
     let changes = changes.await?;
     let mut budgets = Budgets::new(&admin.identity);
-    let mut ended = Vec::new();
-    for (of, delta) in &changes.budgets {
-        let Some(limits) = budgets.limits(of).await? else { continue };
-        let Some(limit) = limits.quotas.get(of.kind).filter(|limit| !limit.soft) else { continue };
-        let known = admin.quotas.usage(of.scope).into_iter().find(|used| used.kind == of.kind);
-        let now = known.unwrap_or_else(|| admin.quotas.empty_usage(&limits, of.kind));
-        let after = now.used.saturating_add_signed(*delta);
-        if now.window == of.window && now.used < limit.most && after >= limit.most {
-            let name = admin.identity.names(&[of.scope]).await.remove(&of.scope);
-            ended.push(value!({
-                "scope": format::scope(of.owner), "name": name, "quota": quota_name(of.kind), "limit": limit.most, "used": now.used, "used_after": after,
-            }));
+    let mut ended_budgets = Vec::new();
+    for (budget, delta) in &changes.budgets {
+        let Some(limits) = budgets.limits(budget).await? else { continue };
+        let Some(limit) = limits.quotas.get(budget.kind).filter(|limit| !limit.soft) else { continue };
+        let known = admin.quotas.usage(budget.scope).into_iter().find(|used| used.kind == budget.kind);
+        let now = known.unwrap_or_else(|| admin.quotas.empty_usage(&limits, budget.kind));
+        let used_after = now.used.saturating_add_signed(*delta);
+        if now.window == budget.window && now.used < limit.most && used_after >= limit.most {
+            let name = admin.identity.names(&[budget.scope]).await.remove(&budget.scope);
+            ended_budgets.push(BudgetExhaustion {
+                scope: format::scope(budget.owner),
+                name,
+                quota: quota_name(budget.kind).to_owned(),
+                limit: limit.most,
+                used: now.used,
+                used_after,
+            });
         }
     }
-    Ok(value!({ "months": months(&changes), "ended_budgets": ended }))
+    Ok(PriceCorrectionPreview { months: months(&changes), ended_budgets })
 }
 
-fn months(changes: &Changes) -> Vec<Value> {
-    let shown = changes.months.iter().map(|((month, booked_in), change)| {
-        let mut shown = value!(change);
-        (shown["month"], shown["booked_in"]) = (month.as_str().into(), booked_in.as_str().into());
-        shown
+fn months(changes: &Changes) -> Vec<MonthCorrection> {
+    let months = changes.months.iter().map(|((month, booked_in), change)| MonthCorrection {
+        month: month.clone(),
+        booked_in: booked_in.clone(),
+        calls: change.calls,
+        estimated: change.estimated,
+        before_nano_usd: change.before_nano_usd,
+        after_nano_usd: change.after_nano_usd,
     });
-    shown.collect()
+    months.collect()
 }
 
-pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<PriceCorrectionList> {
     let found = admin.identity.report(ReportSize::Page, |database| async move {
         Ok((corrections::list(&database).await?, last_closed_month(&database).await?))
     });
-    let (all, closed) = found.await?;
-    let shown = all.iter().map(|(one, changes)| {
-        value!({
-            "id": one.id, "at": rfc3339(one.id), "by": one.actor, "model": one.model, "from": rfc3339(one.valid_from), "done": one.passes > 0,
-            "has_come_to": (one.passes == 0).then(|| rfc3339(one.place.started_at)), "months": months(changes),
-        })
+    let (corrections, closed) = found.await?;
+    let corrections = corrections.into_iter().map(|(correction, changes)| PriceCorrection {
+        id: correction.id,
+        at: rfc3339(correction.id),
+        by: correction.actor,
+        model: correction.model,
+        from: rfc3339(correction.valid_from),
+        done: correction.passes > 0,
+        has_come_to: (correction.passes == 0).then(|| rfc3339(correction.place.started_at)),
+        months: months(&changes),
     });
-    Ok(json(StatusCode::OK, &value!({ "corrections": shown.collect::<Vec<_>>(), "closed_through": closed.month })))
+    Ok(Reply::ok(&PriceCorrectionList { corrections: corrections.collect(), closed_through: closed.month }))
 }
 
-pub(super) async fn close(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let month = fields.text("month")?.and_then(|month| Month::parse(&month, &admin.quotas.calendar));
-    fields.finish()?;
+pub(super) async fn close(
+    State(admin): State<Admin>,
+    mut input: BodyInput<CloseMonthRequest>,
+) -> Outcome<ClosedMonths> {
+    let CloseMonthRequest { month } = input.body().await?;
+    let month = Month::parse(&month, &admin.quotas.calendar);
     let month = month.ok_or_else(|| AdminError::invalid("month", "must be a month, e.g. 2026-11"))?;
     close_through(&admin, month).await?;
     let closed =
         admin.identity.while_up(last_closed_month(admin.identity.database())).await.map_err(StoreError::from)?;
-    Ok(json(StatusCode::OK, &value!({ "closed_through": closed.month })))
+    Ok(Reply::ok(&ClosedMonths { closed_through: closed.month }))
 }
 
 pub(super) async fn close_through(admin: &Admin, month: Month) -> Result<(), AdminError> {

@@ -5,18 +5,21 @@
 //! /used-elsewhere` imports earlier usage so that reports cover the time before the migration.
 
 use super::Admin;
-use super::fields::{Fields, day};
+use super::fields::parse_day;
+use super::handler::{BodyInput, Outcome, Reply};
 use super::principal::AdminPrincipal;
 use super::quotas::{adjust_once, find};
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
-use http::StatusCode;
-use serde_json::{Value, json as value};
+use super::validation::parse_row;
+use crate::error::AdminError;
+use admin_api::spend::external_usage::{
+    ExternalSpend, ExternalSpendResult, ExternalUsage, ImportUsageRequest, RecordExternalSpendRequest, UsageImport,
+};
+use axum::extract::State;
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use store::format;
-use store::identity::{ExternalChange, IdempotentRequest, KeyHash, LIMIT_MAX, parse_quota};
+use store::identity::{ExternalChange, IdempotentRequest, KeyHash, parse_quota};
 use store::usage::{ImportedDay, set_imported_days};
 
 const BODY_MAX: usize = 16 << 20;
@@ -24,20 +27,14 @@ const BODY_MAX: usize = 16 << 20;
 pub(super) async fn record_spend(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
-    let rows = fields.objects("rows")?;
-    fields.finish()?;
+    mut input: BodyInput<RecordExternalSpendRequest>,
+) -> Outcome<ExternalSpendResult> {
+    let RecordExternalSpendRequest { rows } = input.large_body(BODY_MAX).await?;
     let mut counted = 0;
     let mut without_quota = Vec::new();
-    for mut row in rows {
-        let missing = |field: &str| AdminError::invalid(field, "is required");
-        let scope = row.text("scope")?.ok_or_else(|| missing("scope"))?;
-        let quota = row.text("quota")?.ok_or_else(|| missing("quota"))?;
-        let period = row.text("period")?.unwrap_or_default();
-        let spent = row.unsigned("nano_usd", LIMIT_MAX)?.ok_or_else(|| missing("nano_usd"))?;
-        row.finish()?;
+    for row in rows {
+        let ExternalSpend { scope, quota, period, nano_usd: spent } = parse_row(row)?;
+        let period = period.unwrap_or_default();
         let kind = parse_quota("quota", &quota)?;
         let tenant = find(&admin, &scope, Some(&who)).await?;
         if tenant.limits.quota(kind) == 0 {
@@ -64,7 +61,7 @@ pub(super) async fn record_spend(
         counted += 1;
     }
     if counted > 0 {
-        let detail = value!({ "quotas": counted });
+        let detail = json!({ "quotas": counted });
         let action = "quota.spent_elsewhere".to_owned();
         let target_name = String::new();
         admin
@@ -72,58 +69,55 @@ pub(super) async fn record_spend(
             .record_audit(ExternalChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
             .await;
     }
-    let without_quota: Vec<Value> = without_quota.into_iter().map(Value::from).collect();
-    Ok(json(StatusCode::OK, &value!({ "counted": counted, "without_quota": without_quota })))
+    Ok(Reply::ok(&ExternalSpendResult { counted, without_quota }))
 }
 
 /// Replaces all imported daily usage from another gateway.
-pub(super) async fn import_usage(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
-    let from = fields.text("from")?;
-    let rows = fields.objects("rows")?;
-    fields.finish()?;
-    let from = from.filter(|from| !from.is_empty()).ok_or_else(|| AdminError::invalid("from", "is required"))?;
-    let mut read = Vec::with_capacity(rows.len());
-    for mut row in rows {
-        let mut hash = [0; 32];
-        let text = row.text("sha256")?.unwrap_or_default();
-        // Usage by the master key belongs to no API key.
-        let is_key = hex::decode_to_slice(&text, &mut hash).is_ok();
-        let date = day(&mut row, "day")?.ok_or_else(|| AdminError::invalid("day", "is required"))?;
-        let mut whole = |field| Ok::<u64, AdminError>(row.unsigned(field, LIMIT_MAX)?.unwrap_or(0));
-        let calls = [whole("calls")?, whole("failed")?];
-        let tokens = [whole("input_tokens")?, whole("output_tokens")?];
-        let cost_nano_usd = whole("cost_nano_usd")?;
-        let unnamed = Sha256::digest(text.as_bytes());
-        let mut key = [0; 16];
-        key.copy_from_slice(&unnamed[..16]);
-        let since = date - time::Date::from_ordinal_date(1970, 1).map_err(|_| AdminError::Internal)?;
-        let one = ImportedDay {
-            day: u64::try_from(since.whole_days()).unwrap_or(0),
-            key,
-            user: None,
-            team: None,
-            model: row.text("model")?.unwrap_or_default(),
-            calls,
-            tokens,
-            cost_nano_usd,
-        };
-        row.finish()?;
-        read.push((is_key.then_some(KeyHash(hash)), one));
+pub(super) async fn import_usage(
+    State(admin): State<Admin>,
+    mut input: BodyInput<ImportUsageRequest>,
+) -> Outcome<UsageImport> {
+    let ImportUsageRequest { from, rows } = input.large_body(BODY_MAX).await?;
+    if from.is_empty() {
+        return Err(AdminError::invalid("from", "is required"));
     }
-    let hashes: Vec<KeyHash> = read.iter().filter_map(|(hash, _)| *hash).collect();
+    let rows = rows.into_iter().map(parse_usage).collect::<Result<Vec<_>, _>>()?;
+    let hashes: Vec<KeyHash> = rows.iter().filter_map(|(hash, _)| *hash).collect();
     let known: HashMap<KeyHash, _> = admin.identity.keys_by_hash(&hashes).await?.into_iter().collect();
-    let mut days = Vec::with_capacity(read.len());
-    for (hash, mut one) in read {
+    let mut days = Vec::with_capacity(rows.len());
+    for (hash, mut day) in rows {
         if let Some(key) = hash.and_then(|hash| known.get(&hash)) {
-            (one.key, one.user, one.team) = (key.caller.key_id, key.caller.user, key.caller.team);
+            (day.key, day.user, day.team) = (key.caller.key_id, key.caller.user, key.caller.team);
         }
-        days.push(one);
+        days.push(day);
     }
     admin
         .identity
         .while_up(set_imported_days(admin.identity.database(), &from, &days, admin.calendar()))
         .await
         .map_err(store::identity::StoreError::from)?;
-    Ok(json(StatusCode::OK, &value!({ "days": days.len() })))
+    Ok(Reply::ok(&UsageImport { days: days.len() as u64 }))
+}
+
+/// Returns the hash of a row's API key, and the row's usage under a placeholder key ID.
+fn parse_usage(row: ExternalUsage) -> Result<(Option<KeyHash>, ImportedDay), AdminError> {
+    let ExternalUsage { day, sha256, model, calls, failed, input_tokens, output_tokens, cost_nano_usd } = row;
+    let sha256 = sha256.unwrap_or_default();
+    let mut hash = [0; 32];
+    // Usage by the master key belongs to no API key.
+    let is_key = hex::decode_to_slice(&sha256, &mut hash).is_ok();
+    let mut key = [0; 16];
+    key.copy_from_slice(&Sha256::digest(sha256.as_bytes())[..16]);
+    let epoch = time::Date::from_ordinal_date(1970, 1).map_err(|_| AdminError::Internal)?;
+    let usage = ImportedDay {
+        day: u64::try_from((parse_day("day", &day)? - epoch).whole_days()).unwrap_or(0),
+        key,
+        user: None,
+        team: None,
+        model: model.unwrap_or_default(),
+        calls: [calls, failed],
+        tokens: [input_tokens, output_tokens],
+        cost_nano_usd,
+    };
+    Ok((is_key.then_some(KeyHash(hash)), usage))
 }

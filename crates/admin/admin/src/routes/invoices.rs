@@ -1,16 +1,14 @@
 //! `/api/v1/admin/usage/reconcile`: compares the lines of a provider's invoice with the requests sent to that provider.
 
 use super::Admin;
-use super::fields::Fields;
-use crate::error::{AdminError, json};
-use crate::reports::reconcile::{self, InvoiceLine, parse_item_name};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use super::handler::{BodyInput, Outcome, Reply};
+use crate::error::AdminError;
+use crate::reports::reconcile::{self, parse_item_name};
+use admin_api::spend::invoices::{InvoiceLine, InvoiceReconciliation, ReconcileInvoiceRequest};
+use axum::extract::State;
 use gateway_config::calendar::Calendar;
-use http::StatusCode;
 use jiff::ToSpan;
 use jiff::civil::Date;
-use serde_json::json as value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::identity::ReportSize;
 use store::usage::provider_day;
@@ -25,18 +23,17 @@ const VENDORS: [(&str, &str, &str); 3] = [
     ("google", ".googleapis.com", "America/Los_Angeles"),
 ];
 
-pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
-    let vendor = fields.text("vendor")?;
-    let providers = fields.texts("providers")?;
-    let zone = fields.text("time_zone")?;
-    let days = group_by_day(fields.objects("lines")?)?;
-    fields.finish()?;
-    let known = VENDORS.into_iter().find(|(name, ..)| vendor.as_deref() == Some(name));
+pub(super) async fn compare(
+    State(admin): State<Admin>,
+    mut input: BodyInput<ReconcileInvoiceRequest>,
+) -> Outcome<InvoiceReconciliation> {
+    let ReconcileInvoiceRequest { vendor, providers, time_zone, lines } = input.large_body(BODY_MAX).await?;
+    let days = group_by_day(lines)?;
+    let known = VENDORS.into_iter().find(|(name, ..)| vendor == *name);
     let (_, host, own_zone) =
         known.ok_or_else(|| AdminError::invalid("vendor", "must be `openai`, `anthropic` or `google`"))?;
-    let zone = zone.unwrap_or_else(|| own_zone.to_owned());
-    let calendar = Calendar::for_zone(&zone).map_err(|why| AdminError::invalid("time_zone", why))?;
+    let time_zone = time_zone.unwrap_or_else(|| own_zone.to_owned());
+    let calendar = Calendar::for_zone(&time_zone).map_err(|why| AdminError::invalid("time_zone", why))?;
     let span = days
         .keys()
         .next()
@@ -49,7 +46,6 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
     let billed: BTreeSet<String> = days.values().flatten().map(|line| parse_item_name(&line.item).0).collect();
     let mut rows = Vec::new();
     let mut called = BTreeSet::new();
-    let mut sums = [0i64; 2];
     for day in first.series(1.day()).take_while(|day| day <= last) {
         let span = [day, day.saturating_add(1.day())].map(|day| calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0));
         let mut calls = admin
@@ -66,33 +62,25 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
             }
         });
         called.extend(calls.iter().map(|call| call.provider.clone()));
-        for one in reconcile::compare(days.get(&day).map_or(&[], Vec::as_slice), &calls) {
-            sums = [sums[0].saturating_add(one.billed_nano_usd), sums[1].saturating_add(one.booked_nano_usd)];
-            let mut row = value!(one);
-            (row["day"], row["agrees"]) = (day.to_string().into(), one.reasons.is_empty().into());
-            rows.push(row);
-        }
+        rows.extend(reconcile::compare(&day.to_string(), days.get(&day).map_or(&[], Vec::as_slice), &calls));
     }
-    let shown = value!({
-        "from": first.to_string(), "through": last.to_string(), "time_zone": zone, "providers": called, "billed_nano_usd": sums[0],
-        "booked_nano_usd": sums[1], "agree": rows.iter().all(|row| row["agrees"] == true), "rows": rows,
-    });
-    Ok(json(StatusCode::OK, &shown))
+    Ok(Reply::ok(&InvoiceReconciliation {
+        from: first.to_string(),
+        through: last.to_string(),
+        time_zone,
+        providers: called.into_iter().collect(),
+        billed_nano_usd: rows.iter().map(|row| row.billed_nano_usd).fold(0, i64::saturating_add),
+        booked_nano_usd: rows.iter().map(|row| row.booked_nano_usd).fold(0, i64::saturating_add),
+        agree: rows.iter().all(|row| row.agrees),
+        rows,
+    }))
 }
 
-fn group_by_day(lines: Vec<Fields>) -> Result<BTreeMap<Date, Vec<InvoiceLine>>, AdminError> {
+fn group_by_day(lines: Vec<InvoiceLine>) -> Result<BTreeMap<Date, Vec<InvoiceLine>>, AdminError> {
     let mut days: BTreeMap<Date, Vec<InvoiceLine>> = BTreeMap::new();
-    for mut line in lines {
-        let day = line.text("day")?.and_then(|day| day.parse().ok());
-        days.entry(day.ok_or_else(|| AdminError::invalid("day", "must be a date, e.g. 2026-11-23"))?)
-            .or_default()
-            .push(InvoiceLine {
-                item: line.text("item")?.unwrap_or_default(),
-                cost_nano_usd: line.signed("cost_nano_usd")?,
-                tokens: line.limit("tokens")?,
-                rounded: line.limit("rounded")?.unwrap_or(0),
-            });
-        line.finish()?;
+    for line in lines {
+        let day = line.day.parse().map_err(|_| AdminError::invalid("day", "must be a date, e.g. 2026-11-23"))?;
+        days.entry(day).or_default().push(line);
     }
     Ok(days)
 }

@@ -41,6 +41,7 @@ mod period;
 mod permissions;
 mod pools;
 mod preview;
+mod price_fields;
 mod price_import;
 mod price_updates;
 mod prices;
@@ -60,9 +61,12 @@ mod time_rules;
 mod unpriced;
 mod usage;
 mod usage_report;
+mod usage_summary;
+mod usage_verification;
 mod validation;
 
 pub use all_routes::{Requirement, RouteRule, paths_without_rule, route_rules, router};
+pub use price_fields::price_input;
 
 use crate::background::telemetry::Telemetry;
 use crate::doctor::monitor;

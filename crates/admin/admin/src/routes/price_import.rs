@@ -2,16 +2,15 @@
 //! `replace` is set.
 
 use super::Admin;
-use super::fields::Fields;
-use super::prices::{read, reload, to_json};
+use super::handler::{BodyInput, Outcome, Reply};
+use super::price_fields::{parse, view};
+use super::prices::reload;
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::error::AdminError;
+use admin_api::spend::price_imports::{CatalogPrice, ImportPricesRequest, PriceChange, PriceImport};
+use axum::extract::State;
 use base::clock::wall_us;
 use gateway_config::prices::Price;
-use http::StatusCode;
-use serde_json::{Value, json as value};
 use std::collections::{BTreeMap, HashMap};
 use store::identity::Actor;
 
@@ -28,27 +27,20 @@ struct CurrentPrice {
 pub(super) async fn import(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
-    let replace = fields.flag("replace")?;
-    let dry_run = fields.flag("dry_run")?;
-    let mut asked = BTreeMap::new();
-    for mut fields in fields.objects("prices")? {
-        let model = fields.text("model")?.ok_or_else(|| AdminError::invalid("model", "is required"))?;
-        let price = read(&mut fields)?;
-        fields.finish()?;
-        let price = price.complete()?;
-        if asked.insert(model.clone(), price).is_some() {
+    mut input: BodyInput<ImportPricesRequest>,
+) -> Outcome<PriceImport> {
+    let ImportPricesRequest { prices, replace, dry_run } = input.large_body(BODY_MAX).await?;
+    let mut catalog = BTreeMap::new();
+    for CatalogPrice { model, price } in prices {
+        if catalog.insert(model.clone(), parse(price)?).is_some() {
             return Err(AdminError::invalid(
                 "prices",
                 format!("The price list contains model \"{model}\" more than once."),
             ));
         }
     }
-    fields.finish()?;
-    let changes = put(&admin, asked, ImportOptions { replace, dry_run, held: None }, &who.actor).await?;
-    Ok(json(StatusCode::OK, &value!({ "changes": changes, "dry_run": dry_run })))
+    let changes = put(&admin, catalog, ImportOptions { replace, dry_run, held: None }, &who.actor).await?;
+    Ok(Reply::ok(&PriceImport { changes, dry_run }))
 }
 
 /// The options for handling prices that differ.
@@ -65,10 +57,10 @@ pub(super) struct ImportOptions {
 /// Sets the prices that differ, and returns the outcome for each price.
 pub(super) async fn put(
     admin: &Admin,
-    mut asked: BTreeMap<String, Price>,
-    choice: ImportOptions,
+    mut catalog: BTreeMap<String, Price>,
+    options: ImportOptions,
     actor: &Actor,
-) -> Result<Vec<Value>, AdminError> {
+) -> Result<Vec<PriceChange>, AdminError> {
     let now = active_prices(admin).await?;
     let at = wall_us();
     let mut changes = Vec::new();
@@ -76,24 +68,26 @@ pub(super) async fn put(
     // A target's first price would override its model's price.
     let set_for_model = |name: &str| {
         let model = &served.iter().find(|served| served.has_target(name))?.model;
-        now.get(model).filter(|price| !price.is_imported && !choice.replace)
+        now.get(model).filter(|price| !price.is_imported && !options.replace)
     };
-    asked.retain(|model, price| {
+    catalog.retain(|model, price| {
         let before = set_for_model(model).filter(|_| !now.contains_key(model)).or(now.get(model));
         let change = match before {
             None => "new",
             Some(before) if before.price == *price => "unchanged",
-            Some(before) if !before.is_imported && !choice.replace => "kept",
-            Some(before) if choice.held.is_some_and(|percent| differs_by_over(&before.price, price, percent)) => "held",
+            Some(before) if !before.is_imported && !options.replace => "kept",
+            Some(before) if options.held.is_some_and(|percent| differs_by_over(&before.price, price, percent)) => {
+                "held"
+            }
             Some(_) => "changed",
         };
-        let before = before.map(|before| to_json(model, &before.price, before.from));
-        let after = (change != "unchanged").then(|| to_json(model, price, Some(at)));
-        changes.push(value!({ "model": model, "change": change, "before": before, "catalogue": after }));
+        let before = before.map(|before| view(model, &before.price, before.from));
+        let catalogue = (change != "unchanged").then(|| view(model, price, Some(at)));
+        changes.push(PriceChange { model: model.clone(), change: change.to_owned(), before, catalogue });
         ["new", "changed"].contains(&change)
     });
-    if !choice.dry_run && !asked.is_empty() {
-        admin.identity.import_prices(&asked, at, actor).await?;
+    if !options.dry_run && !catalog.is_empty() {
+        admin.identity.import_prices(&catalog, at, actor).await?;
         reload(admin).await;
     }
     Ok(changes)

@@ -2,17 +2,16 @@
 //! an admin's approval.
 
 use super::Admin;
-use super::fields::Fields;
+use super::handler::{BodyInput, Outcome, Reply};
 use super::price_import::{ImportOptions, put};
 use super::principal::AdminPrincipal;
 use crate::download;
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::error::AdminError;
+use admin_api::spend::price_imports::{PriceChange, PriceImport, UpdatePricesRequest};
+use admin_api::spend::prices::ModelPrice;
+use axum::extract::State;
 use gateway_config::price_catalogue::{Catalogue, Selection, ServedModel};
-use http::StatusCode;
 use jobs::{Job, Schedule};
-use serde_json::{Value, json as value};
 use std::time::Duration;
 use store::identity::Actor;
 
@@ -50,8 +49,8 @@ pub(super) fn start(admin: &Admin) {
     });
 }
 
-fn count_applied(changes: &[Value]) -> usize {
-    changes.iter().filter(|change| ["new", "changed"].iter().any(|word| change["change"] == *word)).count()
+fn count_applied(changes: &[PriceChange]) -> usize {
+    changes.iter().filter(|change| ["new", "changed"].contains(&change.change.as_str())).count()
 }
 
 /// `POST /api/v1/admin/price-updates`: updates prices from the catalog now. With `accept`, also applies the changes
@@ -59,21 +58,19 @@ fn count_applied(changes: &[Value]) -> usize {
 pub(super) async fn update_now(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let accept = fields.flag("accept")?;
-    fields.finish()?;
+    mut input: BodyInput<UpdatePricesRequest>,
+) -> Outcome<PriceImport> {
+    let UpdatePricesRequest { accept } = input.body().await?;
     if admin.price_catalogue.url.is_empty() {
         let problem = "No price catalog is configured. Set `price_catalogue.url`, or import a file with `gateway \
             model price import FILE`.";
         return Err(AdminError::Conflict { field: "price_catalogue.url".to_owned(), problem: problem.to_owned() });
     }
     let changes = update(&admin, accept, &who.actor).await?;
-    Ok(json(StatusCode::OK, &value!({ "changes": changes, "dry_run": false })))
+    Ok(Reply::ok(&PriceImport { changes, dry_run: false }))
 }
 
-async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<Value>, AdminError> {
+async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<PriceChange>, AdminError> {
     let text = download::fetch_text(&admin.price_catalogue.url, DOWNLOAD_TIMEOUT, BYTES_MAX)
         .await
         .map_err(|why| AdminError::Unavailable(format!("the price catalog ({why})")))?;
@@ -84,26 +81,24 @@ async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<Value>
     let selected = tokio::task::spawn_blocking(move || Selection::for_served(&Catalogue::parse(&text)?, &served)).await;
     let selected = selected.map_err(|_| AdminError::Internal)?;
     let selected = selected.map_err(|why| AdminError::Unavailable(format!("a valid price catalog ({why})")))?;
-    let choice = ImportOptions { held: (!accept).then_some(APPROVAL_PERCENT), ..ImportOptions::default() };
-    let changes = put(admin, selected.prices, choice, actor).await?;
-    let held = changes.iter().filter(|change| change["change"] == "held");
-    let sentence = |change: &Value| {
-        let cost = |side: &str| {
-            let per_million = |field: &str| change[side][field].as_u64().unwrap_or(0) as f64 / 1e6;
-            format!(
-                "${} input and ${} output",
-                per_million("input_nano_usd_per_1k"),
-                per_million("output_nano_usd_per_1k")
-            )
-        };
-        let model = change["model"].as_str().unwrap_or_default();
-        format!(
-            "The catalog price of model \"{model}\" changed to {} per million tokens (currently {}), and the change \
-             needs your approval",
-            cost("catalogue"),
-            cost("before")
-        )
-    };
-    admin.app.set_notices(FINDING, held.map(sentence).collect());
+    let options = ImportOptions { held: (!accept).then_some(APPROVAL_PERCENT), ..ImportOptions::default() };
+    let changes = put(admin, selected.prices, options, actor).await?;
+    let held = changes.iter().filter(|change| change.change == "held");
+    admin.app.set_notices(FINDING, held.map(approval_notice).collect());
     Ok(changes)
+}
+
+fn approval_notice(change: &PriceChange) -> String {
+    let describe = |price: Option<&ModelPrice>| {
+        let nano_per_1k = price.map_or([0; 2], |price| [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k]);
+        let [input, output] = nano_per_1k.map(|nano| nano as f64 / 1e6);
+        format!("${input} input and ${output} output")
+    };
+    format!(
+        "The catalog price of model \"{}\" changed to {} per million tokens (currently {}), and the change needs your \
+         approval",
+        change.model,
+        describe(change.catalogue.as_ref()),
+        describe(change.before.as_ref())
+    )
 }

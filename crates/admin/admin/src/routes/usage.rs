@@ -1,52 +1,41 @@
 //! `/api/v1/admin/usage`: usage records, in pages or as a single CSV or JSON stream.
 
 use super::Admin;
-use super::fields::Fields;
+use super::handler::{Input, Outcome, Reply};
 use super::period::period;
-use super::principal::AdminPrincipal;
-use super::usage_report::{self as report, COLUMNS, sum_cells, to_store_error};
-use crate::error::{AdminError, json};
-use crate::reports::csv_writer::{Cell, CsvWriter};
+use crate::error::AdminError;
+use crate::reports::csv_writer::{CSV, Cell, CsvWriter};
+use admin_api::Patch;
+use admin_api::spend::usage::{ListUsageQuery, RequestUsage, UsageRecord, UsageRecordList};
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
-use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use ledger::model::{Scope, ScopeKind};
-use serde_json::{Value, json as value};
 use store::db::Database;
-use store::format::{rfc3339, scope as scope_written};
-use store::identity::{Identity, KeyRef, ReportSize, StoreError, quota_name};
+use store::format::rfc3339;
+use store::identity::{Identity, KeyRef, ReportSize, StoreError};
 use store::usage::{
-    Difference, Gap, GroupBy, LatestQuery, PAGE_MAX, Period, ReportFilter, UsageCursor, UsageQuery, UsageRow, UsageSum,
-    compare, gaps, latest_usage, request_attempts, usage_cursor, usage_page, usage_report, usage_sums,
+    LatestQuery, PAGE_MAX, UsageCursor, UsageQuery, UsageRow, latest_usage, request_attempts, usage_cursor, usage_page,
 };
 
 const PAGE_DEFAULT: u32 = 100;
-const CSV: &str = "text/csv; charset=utf-8";
-const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const CSV_HEADER: &str = "request_id,status,started_at,key_id,user_id,team_id,pool,model,provider,priority,reserved_tokens,\
                     prompt_tokens,completion_tokens,charged_tokens,cost_nano_usd,http_status,streamed,latency_us,\
                     queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Format {
+pub(super) enum Format {
     Csv,
     Json,
 }
 
-pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(request.uri())?;
-    let period = period(&fields.period()?, &admin.quotas.calendar)?;
+pub(super) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery>) -> Outcome<UsageRecordList> {
+    let ListUsageQuery { period: period_fields, after, limit, format, latest, key, model } = input.query()?;
+    let period = period(&period_fields, &admin.quotas.calendar)?;
     let mut query = UsageQuery { period, after: None, limit: PAGE_DEFAULT };
-    let after = fields.text("after")?;
-    let limit = fields.unsigned("limit", PAGE_MAX.into())?;
-    let format = format(&mut fields)?;
-    let latest = fields.flag("latest")?;
-    let key = fields.text("key")?;
-    let model = fields.text("model")?;
-    fields.finish()?;
+    let format = parse_format(format.as_deref())?;
     if latest && format.is_none() {
         let key_id = match key {
             Some(key) => Some(
@@ -71,7 +60,7 @@ pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result
             ));
         }
         query.limit = PAGE_MAX;
-        return export(admin.identity, query, format).await;
+        return export(admin.identity, query, format).await.map(Reply::raw);
     }
     query.limit = match limit {
         Some(0) => return Err(AdminError::invalid("limit", "must be at least 1")),
@@ -87,11 +76,11 @@ pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result
     });
     let rows = page.await?;
     let next = if rows.len() == limit { rows.last().map(|row| row.request_id.clone()) } else { None };
-    Ok(json(StatusCode::OK, &serde_json::json!({ "usage": rows, "next": next })))
+    Ok(Reply::ok(&UsageRecordList { usage: rows.into_iter().map(|row| record(row, Patch::Keep)).collect(), next }))
 }
 
 /// Returns a page of the latest usage records, each with the name of its key.
-async fn latest_rows(admin: &Admin, mut query: LatestQuery, after: Option<String>) -> Result<Response, AdminError> {
+async fn latest_rows(admin: &Admin, mut query: LatestQuery, after: Option<String>) -> Outcome<UsageRecordList> {
     let page = admin.identity.report(ReportSize::Page, move |database| async move {
         if let Some(after) = after {
             query.before = Some(find_cursor(&database, &after).await?);
@@ -99,8 +88,8 @@ async fn latest_rows(admin: &Admin, mut query: LatestQuery, after: Option<String
         Ok(latest_usage(&database, &query).await?)
     });
     let (rows, next) = page.await?;
-    let shown = with_key_names(admin, &rows).await;
-    Ok(json(StatusCode::OK, &value!({ "usage": shown, "next": next.map(|place| place.request_id) })))
+    let usage = with_key_names(admin, rows).await;
+    Ok(Reply::ok(&UsageRecordList { usage, next: next.map(|cursor| cursor.request_id) }))
 }
 
 async fn find_cursor(database: &Database, id: &str) -> Result<UsageCursor, StoreError> {
@@ -110,7 +99,11 @@ async fn find_cursor(database: &Database, id: &str) -> Result<UsageCursor, Store
 }
 
 /// `/api/v1/admin/usage/{request}`: returns every attempt for a request, identified by the request ID in its response.
-pub(super) async fn list_attempts(State(admin): State<Admin>, Path(id): Path<String>) -> Result<Response, AdminError> {
+pub(super) async fn list_attempts(
+    State(admin): State<Admin>,
+    Path(id): Path<String>,
+    _: Input,
+) -> Outcome<RequestUsage> {
     let missing =
         format!("No usage records were found for request {id}. Run `gateway usage list` to see recent requests.");
     let found = admin
@@ -120,157 +113,86 @@ pub(super) async fn list_attempts(State(admin): State<Admin>, Path(id): Path<Str
     if rows.is_empty() {
         return Err(AdminError::Unknown(missing));
     }
-    Ok(json(StatusCode::OK, &value!({ "calls": with_key_names(&admin, &rows).await })))
+    Ok(Reply::ok(&RequestUsage { calls: with_key_names(&admin, rows).await }))
 }
 
-async fn with_key_names(admin: &Admin, rows: &[UsageRow]) -> Vec<Value> {
-    let of_key = |row: &UsageRow| {
+async fn with_key_names(admin: &Admin, rows: Vec<UsageRow>) -> Vec<UsageRecord> {
+    let key_scope = |row: &UsageRow| {
         let id = hex::decode(&row.key_id).ok()?.try_into().ok()?;
         Some(Scope { kind: ScopeKind::Key, id })
     };
-    let names = admin.identity.names(&rows.iter().filter_map(of_key).collect::<Vec<_>>()).await;
-    let shown = rows.iter().map(|row| {
-        let mut shown = value!(row);
-        shown["key"] = of_key(row).and_then(|scope| names.get(&scope).cloned()).into();
-        shown
+    let names = admin.identity.names(&rows.iter().filter_map(key_scope).collect::<Vec<_>>()).await;
+    let records = rows.into_iter().map(|row| {
+        let name = key_scope(&row).and_then(|scope| names.get(&scope).cloned());
+        record(row, name.map_or(Patch::Clear, Patch::Set))
     });
-    shown.collect()
+    records.collect()
 }
 
-/// `/api/v1/admin/usage/summary`: returns usage totals, grouped by dimensions from [`GroupBy::ALL`].
-pub(super) async fn summary(
-    State(admin): State<Admin>,
-    who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(request.uri())?;
-    let calendar = admin.quotas.calendar.clone();
-    let period = period(&fields.period()?, &calendar)?;
-    let asked = fields.text("by")?;
-    let format = fields.text("format")?;
-    let is_focus = format.as_deref() == Some("focus");
-    let is_workbook = format.as_deref() == Some("xlsx");
-    let format = if is_focus || is_workbook { Some(Format::Csv) } else { parse_format(format.as_deref())? };
-    let mut only = report::read_filter(&admin, &mut fields).await?;
-    if let Some(own) = who.team()? {
-        who.require_view(only.team.or(Some(own)))?;
-        only.team = Some(own);
-    }
-    fields.finish()?;
-    if is_focus {
-        return Ok(([(CONTENT_TYPE, CSV)], super::focus_export::export(&admin, only, period).await?).into_response());
-    }
-    let names = GroupBy::ALL.map(GroupBy::as_str).join(", ");
-    let wrong = || AdminError::invalid("by", format!("must be one of {names}, or a comma-separated list of them"));
-    let by: Option<Vec<GroupBy>> =
-        asked.as_deref().map(|by| by.split(',').map(|by| GroupBy::parse(by.trim())).collect()).unwrap_or_default();
-    let by = by.ok_or_else(wrong)?;
-    if let ([by], true) = (&by[..], only == ReportFilter::default() && !is_workbook) {
-        return summary_by(&admin, *by, period, format).await;
-    }
-    if by.contains(&GroupBy::Session) {
-        return Err(AdminError::invalid(
-            "by",
-            "A report by session cannot be combined with other groupings or with filters.",
-        ));
-    }
-    if (1..by.len()).any(|place| by[..place].contains(&by[place])) {
-        return Err(AdminError::invalid("by", "must not list the same grouping twice"));
-    }
-    let things = by.clone();
-    let rows = admin.identity.report(ReportSize::Sum, move |database| async move {
-        usage_report(&database, &things, &only, period, &calendar).await.map_err(to_store_error)
-    });
-    let rows = rows.await?;
-    if is_workbook {
-        return Ok(([(CONTENT_TYPE, XLSX)], report::as_workbook(&by, &rows).await?).into_response());
-    }
-    if let ([_], Some(Format::Json) | None) = (&by[..], format) {
-        let sums = rows.into_iter().map(|mut row| UsageSum {
-            of: row.of.pop().unwrap_or_default(),
-            name: row.names.pop().flatten(),
-            ..row.sum
-        });
-        let sums: Vec<UsageSum> = sums.collect();
-        return Ok(json(StatusCode::OK, &value!({ "by": by[0].as_str(), "sums": sums })));
-    }
-    match format {
-        Some(Format::Csv) => Ok(([(CONTENT_TYPE, CSV)], report::as_csv(&by, &rows)).into_response()),
-        Some(Format::Json) | None => {
-            let names: Vec<&str> = by.iter().map(|by| by.as_str()).collect();
-            Ok(json(StatusCode::OK, &value!({ "by": names.join(","), "sums": report::as_json(&by, &rows) })))
-        }
+/// Returns the API form of a stored record. `key` is the name of its API key.
+fn record(row: UsageRow, key: Patch<String>) -> UsageRecord {
+    let UsageRow {
+        request_id,
+        status,
+        started_at,
+        key_id,
+        user_id,
+        team_id,
+        pool,
+        model,
+        provider,
+        priority,
+        reserved_tokens,
+        prompt_tokens,
+        completion_tokens,
+        charged_tokens,
+        cost_nano_usd,
+        http_status,
+        streamed,
+        latency_us,
+        queue_wait_us,
+        session_id,
+        incomplete,
+        findings,
+        tag,
+        provider_request_id,
+        kind,
+        units,
+        billing_details,
+    } = row;
+    UsageRecord {
+        request_id,
+        status,
+        started_at,
+        key_id,
+        key,
+        user_id,
+        team_id,
+        pool,
+        model,
+        provider,
+        priority,
+        reserved_tokens,
+        prompt_tokens,
+        completion_tokens,
+        charged_tokens,
+        cost_nano_usd,
+        http_status,
+        streamed,
+        latency_us,
+        queue_wait_us,
+        session_id,
+        incomplete,
+        findings,
+        tag,
+        provider_request_id,
+        kind,
+        units,
+        billing_details,
     }
 }
 
-async fn summary_by(
-    admin: &Admin,
-    by: GroupBy,
-    period: Period,
-    format: Option<Format>,
-) -> Result<Response, AdminError> {
-    let calendar = admin.quotas.calendar.clone();
-    let sums = admin.identity.report(ReportSize::Sum, move |database| async move {
-        usage_sums(&database, by, period, &calendar).await.map_err(to_store_error)
-    });
-    let sums = sums.await?;
-    match format {
-        Some(Format::Csv) => Ok(([(CONTENT_TYPE, CSV)], csv_totals(by, &sums)).into_response()),
-        Some(Format::Json) | None => Ok(json(StatusCode::OK, &value!({ "by": by.as_str(), "sums": sums }))),
-    }
-}
-
-/// `/api/v1/admin/usage/verify`: compares usage records with the ledger, and lists every difference and gap.
-///
-/// Temporary differences are expected while requests are running or records are in transit.
-pub(super) async fn verify(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let quotas = admin.quotas.clone();
-    let found = admin.identity.report(ReportSize::Sum, move |database| async move {
-        let compared = compare(&database, quotas.windows(), || quotas.totals()).await?;
-        Ok((compared, gaps(&database).await?))
-    });
-    let (compared, gaps) = found.await?;
-    let scopes: Vec<_> = compared.differences.iter().map(|difference| difference.scope).collect();
-    let names = admin.identity.names(&scopes).await;
-    let shown_difference = |difference: &Difference| {
-        let mut shown = difference_json(difference);
-        shown["name"] = names.get(&difference.scope).cloned().into();
-        shown
-    };
-    let differences: Vec<Value> = compared.differences.iter().map(shown_difference).collect();
-    let shown = |gap: &Gap| {
-        let from = rfc3339(gap.from_wall_us);
-        let to = rfc3339(gap.to_wall_us);
-        value!({ "node": gap.node, "from": from, "to": to })
-    };
-    let gaps: Vec<Value> = gaps.iter().map(shown).collect();
-    let agree = differences.is_empty() && gaps.is_empty();
-    let body = value!({ "agree": agree, "windows": compared.windows, "differences": differences, "gaps": gaps });
-    Ok(json(StatusCode::OK, &body))
-}
-
-fn difference_json(difference: &Difference) -> Value {
-    let Difference { scope, kind, window, ledger, pending, rows } = difference;
-    value!({
-        "scope": scope_written(*scope), "quota": quota_name(*kind), "window": window, "ledger": ledger,
-        "pending": pending, "rows": rows,
-    })
-}
-
-fn csv_totals(by: GroupBy, sums: &[UsageSum]) -> String {
-    let mut csv = CsvWriter::new(Some(&format!("{},name,{COLUMNS}", by.as_str())));
-    for sum in sums {
-        let labels = [Cell::Text(&sum.of), Cell::Text(sum.name.as_deref().unwrap_or(""))];
-        csv.write_row(labels.into_iter().chain(sum_cells(sum)));
-    }
-    csv.finish()
-}
-
-fn format(fields: &mut Fields) -> Result<Option<Format>, AdminError> {
-    parse_format(fields.text("format")?.as_deref())
-}
-
-fn parse_format(name: Option<&str>) -> Result<Option<Format>, AdminError> {
+pub(super) fn parse_format(name: Option<&str>) -> Result<Option<Format>, AdminError> {
     match name {
         None => Ok(None),
         Some("csv") => Ok(Some(Format::Csv)),
@@ -289,15 +211,16 @@ async fn export(identity: Identity, mut query: UsageQuery, format: Format) -> Re
         Format::Json => "application/json",
     };
     let first = page(&identity, ReportSize::Page, &query).await?;
-    let text = encode_page(&first, format, true, advance_cursor(&mut query, &first));
-    let rest = (first.len() == query.limit as usize).then_some(query);
+    let is_last = advance_cursor(&mut query, &first);
+    let text = encode_page(first, format, true, is_last);
+    let rest = (!is_last).then_some(query);
     let rest = futures_util::stream::try_unfold(rest, move |rest| {
         let identity = identity.clone();
         async move {
             let Some(mut query) = rest else { return Ok(None) };
             let rows = page(&identity, ReportSize::NextPage, &query).await?;
             let is_last = advance_cursor(&mut query, &rows);
-            Ok::<_, StoreError>(Some((encode_page(&rows, format, false, is_last), (!is_last).then_some(query))))
+            Ok::<_, StoreError>(Some((encode_page(rows, format, false, is_last), (!is_last).then_some(query))))
         }
     });
     let all = futures_util::stream::once(async { Ok::<_, StoreError>(text) }).chain(rest);
@@ -315,18 +238,18 @@ fn advance_cursor(query: &mut UsageQuery, rows: &[UsageRow]) -> bool {
     rows.len() < query.limit as usize
 }
 
-fn encode_page(rows: &[UsageRow], format: Format, is_first: bool, is_last: bool) -> String {
+fn encode_page(rows: Vec<UsageRow>, format: Format, is_first: bool, is_last: bool) -> String {
     match format {
-        Format::Csv => csv_page(rows, is_first),
+        Format::Csv => csv_page(&rows, is_first),
         Format::Json => json_page(rows, is_first, is_last),
     }
 }
 
-fn json_page(rows: &[UsageRow], is_first: bool, is_last: bool) -> String {
+fn json_page(rows: Vec<UsageRow>, is_first: bool, is_last: bool) -> String {
     let mut text = String::from(if is_first { "[" } else { "" });
-    for (place, row) in rows.iter().enumerate() {
-        text.push_str(if is_first && place == 0 { "\n" } else { ",\n" });
-        text.push_str(&serde_json::to_string(row).unwrap_or_default());
+    for (index, row) in rows.into_iter().enumerate() {
+        text.push_str(if is_first && index == 0 { "\n" } else { ",\n" });
+        text.push_str(&serde_json::to_string(&record(row, Patch::Keep)).unwrap_or_default());
     }
     text.push_str(if is_last { "\n]\n" } else { "" });
     text

@@ -1,51 +1,11 @@
-//! The filters of `/api/v1/admin/usage/summary`, and its rows as JSON, CSV and a spreadsheet.
+//! The rows of a usage report as JSON, CSV and a spreadsheet.
 
-use super::Admin;
-use super::fields::Fields;
 use crate::error::AdminError;
 use crate::reports::csv_writer::{Cell, CsvWriter};
-use ledger::model::ScopeKind;
-use serde_json::{Map, Value, json};
-use store::identity::{KeyRef, OwnerRef, StoreError};
-use store::usage::{GroupBy, REPORT_ROWS_MAX, ReportFilter, ReportRow, SummaryError, UsageSum};
-
-/// Reads the filters that select the requests to report.
-pub(super) async fn read_filter(admin: &Admin, fields: &mut Fields) -> Result<ReportFilter, AdminError> {
-    let mut only = ReportFilter {
-        model: fields.text("model")?,
-        provider: fields.text("provider")?,
-        tag: fields.text("tag")?,
-        top: fields.unsigned("top", REPORT_ROWS_MAX as u64)?.map(|top| top as usize),
-        ..ReportFilter::default()
-    };
-    if let Some(key) = fields.text("key")? {
-        only.key =
-            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::with_name(&key))?.caller.key_id);
-    }
-    if let Some(user) = fields.text("user")? {
-        only.user = Some(
-            admin
-                .identity
-                .owner(ScopeKind::User, &OwnerRef::parse(&user))
-                .await
-                .map_err(AdminError::with_name(&user))?
-                .scope
-                .id,
-        );
-    }
-    if let Some(team) = fields.text("team")? {
-        only.team = Some(
-            admin
-                .identity
-                .owner(ScopeKind::Team, &OwnerRef::parse(&team))
-                .await
-                .map_err(AdminError::with_name(&team))?
-                .scope
-                .id,
-        );
-    }
-    Ok(only)
-}
+use admin_api::Patch;
+use admin_api::spend::usage_summary::{UsageGroup, UsageTotals};
+use store::identity::StoreError;
+use store::usage::{GroupBy, ReportRow, SummaryError, UsageSum};
 
 fn has_id(by: GroupBy) -> bool {
     matches!(by, GroupBy::Key | GroupBy::User | GroupBy::Team)
@@ -56,22 +16,87 @@ fn group_label(by: GroupBy, of: &str, name: Option<&String>) -> String {
     if has_id(by) { name.cloned().unwrap_or_else(|| of.to_owned()) } else { of.to_owned() }
 }
 
-/// Converts report rows to JSON, with one field for each dimension and an ID field next to each name.
-pub(super) fn as_json(by: &[GroupBy], rows: &[ReportRow]) -> Vec<Value> {
-    let row = |row: &ReportRow| {
-        let mut all = Map::new();
-        for ((by, of), name) in by.iter().zip(&row.of).zip(&row.names) {
-            all.insert(by.as_str().to_owned(), group_label(*by, of, name.as_ref()).into());
-            if has_id(*by) {
-                all.insert(format!("{}_id", by.as_str()), of.as_str().into());
-            }
-        }
-        if let Value::Object(sum) = json!(row.sum) {
-            all.extend(sum.into_iter().filter(|(name, _)| name != "of" && name != "name"));
-        }
-        Value::Object(all)
-    };
-    rows.iter().map(row).collect()
+/// Converts report rows to their API form, with one field for each dimension and an ID field next to each name.
+pub(super) fn as_json(by: &[GroupBy], rows: &[ReportRow]) -> Vec<UsageGroup> {
+    rows.iter().map(|row| group(by, row)).collect()
+}
+
+fn group(by: &[GroupBy], row: &ReportRow) -> UsageGroup {
+    let index = |dimension: GroupBy| by.iter().position(|by| *by == dimension);
+    let id = |dimension| index(dimension).map(|index| row.of[index].clone());
+    let label =
+        |dimension| index(dimension).map(|index| group_label(dimension, &row.of[index], row.names[index].as_ref()));
+    UsageGroup {
+        of: None,
+        name: Patch::Keep,
+        key: label(GroupBy::Key),
+        key_id: id(GroupBy::Key),
+        user: label(GroupBy::User),
+        user_id: id(GroupBy::User),
+        team: label(GroupBy::Team),
+        team_id: id(GroupBy::Team),
+        model: label(GroupBy::Model),
+        provider: label(GroupBy::Provider),
+        tag: label(GroupBy::Tag),
+        day: label(GroupBy::Day),
+        month: label(GroupBy::Month),
+        totals: totals(&row.sum),
+    }
+}
+
+/// Returns the API form of a group in a summary with one grouping.
+pub(super) fn single_group(sum: UsageSum) -> UsageGroup {
+    UsageGroup {
+        totals: totals(&sum),
+        of: Some(sum.of),
+        name: sum.name.map_or(Patch::Clear, Patch::Set),
+        key: None,
+        key_id: None,
+        user: None,
+        user_id: None,
+        team: None,
+        team_id: None,
+        model: None,
+        provider: None,
+        tag: None,
+        day: None,
+        month: None,
+    }
+}
+
+fn totals(sum: &UsageSum) -> UsageTotals {
+    let &UsageSum {
+        of: _,
+        name: _,
+        calls,
+        ok,
+        cut,
+        lost,
+        prompt_tokens,
+        completion_tokens,
+        charged_tokens,
+        cost_nano_usd,
+        incomplete,
+        provider_errors,
+        interrupted,
+        rejected,
+        unreachable,
+    } = sum;
+    UsageTotals {
+        calls,
+        ok,
+        cut,
+        lost,
+        prompt_tokens,
+        completion_tokens,
+        charged_tokens,
+        cost_nano_usd,
+        incomplete,
+        provider_errors,
+        interrupted,
+        rejected,
+        unreachable,
+    }
 }
 
 pub(super) fn as_csv(by: &[GroupBy], rows: &[ReportRow]) -> String {
@@ -87,8 +112,8 @@ pub(super) fn as_csv(by: &[GroupBy], rows: &[ReportRow]) -> String {
 
 pub(super) async fn as_workbook(by: &[GroupBy], rows: &[ReportRow]) -> Result<Vec<u8>, AdminError> {
     let text = as_csv(by, rows);
-    let made = tokio::task::spawn_blocking(move || crate::reports::workbook::from_csv(text.as_bytes())).await;
-    made.unwrap_or_else(|error| Err(error.to_string())).map_err(|why| AdminError::invalid("format", why))
+    let workbook = tokio::task::spawn_blocking(move || crate::reports::workbook::from_csv(text.as_bytes())).await;
+    workbook.unwrap_or_else(|error| Err(error.to_string())).map_err(|why| AdminError::invalid("format", why))
 }
 
 /// The numeric columns of a report. New columns go at the end, because scripts can read columns by position.

@@ -2,11 +2,10 @@
 
 use super::display::render_list;
 use crate::Context;
-use crate::client::Call;
 use crate::failure::Failure;
-use crate::output::cell;
+use crate::output::text_cell;
+use admin_api::spend::builtin_prices::{self, BuiltinPrices, SetBuiltinPricesRequest};
 use clap::ValueEnum;
-use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Action {
@@ -17,30 +16,28 @@ pub(crate) enum Action {
 }
 
 pub(super) async fn run(context: &Context, action: Option<Action>) -> Result<(), Failure> {
-    let path = ["builtin-prices"];
-    let call = match action {
-        Some(action) => Call::put(&path, &json!({ "enabled": action == Action::Enable })),
-        None => Call::get(&path),
+    let request = match action {
+        Some(action) => builtin_prices::SET.with_body(&SetBuiltinPricesRequest { enabled: action == Action::Enable }),
+        None => builtin_prices::GET.request(),
     };
-    let status: Value = context.client.json(call).await?;
-    context.output.show(&status, summary)
+    let status = context.client.call(request).await?;
+    context.output.show(&status, |status| summary(status))
 }
 
-fn summary(status: &Value) -> String {
-    let state = match status["enabled"] == true {
+fn summary(status: &BuiltinPrices) -> String {
+    let state = match status.setting.enabled {
         true => "enabled",
         false => "disabled. Enable them with `gateway model price builtin enable`",
     };
     let mut lines = vec![format!(
         "Built-in prices are {state}.\nDate: {}. Source: {}.",
-        cell(&status["as_of"]),
-        cell(&status["source"])
+        text_cell(status.as_of.as_str()),
+        text_cell(status.source.as_str())
     )];
-    let prices = status["prices"].as_array().map_or(&[][..], Vec::as_slice);
-    let models = status["models"].as_array().into_iter().flatten().map(cell);
+    let models = status.models.iter().map(|model| text_cell(model.as_str()));
     let patterns: Vec<_> = models.filter(|model| model.contains('*')).collect();
-    if !prices.is_empty() {
-        lines.push(render_list(prices));
+    if !status.prices.is_empty() {
+        lines.push(render_list(&status.prices, &[]));
     }
     if !patterns.is_empty() {
         lines.push(format!("Models that match these patterns use their own list price: {}", patterns.join(", ")));

@@ -1,66 +1,84 @@
 //! Formats prices for users, in dollars per million tokens.
 
-use crate::output::{cell, table};
+use crate::output::{table, text_cell};
+use admin_api::spend::prices::ModelPrice;
 use gateway_config::prices::{OPTIONAL_PRICES, PriceUnit};
-use serde_json::Value;
 
-/// The API field names of the three prices that every model has.
-const STANDARD_FIELDS: [&str; 3] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k", "cached_input_nano_usd_per_1k"];
-
-/// Formats a table of prices.
-pub(super) fn render_list(prices: &[Value]) -> String {
+/// Formats a table of prices, followed by a row for each model without a price.
+pub(super) fn render_list(prices: &[ModelPrice], without_price: &[String]) -> String {
     let rows = prices.iter().map(|price| {
         let [input, output, cached] = standard_prices(price);
-        let source = if price["imported"] == true { "catalog".to_owned() } else { cell(&price["source"]) };
-        let source = if price["source"].is_null() { "no price".to_owned() } else { source };
-        let source = price["as_of"].as_str().map_or(source, |date| format!("built-in ({date})"));
-        [cell(&price["model"]), input, output, cached, cell(&price["from"]), source, extra_prices(price)]
+        let source = match &price.as_of {
+            Some(date) => format!("built-in ({date})"),
+            None if price.imported == Some(true) => "catalog".to_owned(),
+            None => text_cell(price.source.as_str()),
+        };
+        [
+            text_cell(price.model.as_str()),
+            input,
+            output,
+            cached,
+            text_cell(price.from.as_deref()),
+            source,
+            extra_prices(price),
+        ]
     });
-    table(&["MODEL", "INPUT/M", "OUTPUT/M", "CACHED/M", "FROM", "SOURCE", "OTHER PRICES"], rows)
+    let unpriced =
+        without_price.iter().map(|model| [model.as_str(), "-", "-", "-", "-", "no price", "-"].map(text_cell));
+    table(&["MODEL", "INPUT/M", "OUTPUT/M", "CACHED/M", "FROM", "SOURCE", "OTHER PRICES"], rows.chain(unpriced))
 }
 
 /// Formats the input, output and cached input prices in dollars per million tokens. Cached tokens without a separate
 /// price cost the same as other input tokens.
-pub(super) fn standard_prices(price: &Value) -> [String; 3] {
-    let [input, output, cached] = STANDARD_FIELDS.map(|field| dollars(&price[field]));
-    [input, output, if cached == "$0" { "-".to_owned() } else { cached }]
+pub(super) fn standard_prices(price: &ModelPrice) -> [String; 3] {
+    let cached = if price.cached_input_nano_usd_per_1k == 0 {
+        "-".to_owned()
+    } else {
+        dollars(price.cached_input_nano_usd_per_1k)
+    };
+    [dollars(price.input_nano_usd_per_1k), dollars(price.output_nano_usd_per_1k), cached]
 }
 
 /// Formats nano-USD per thousand tokens as dollars per million tokens.
-fn dollars(nano_per_1k: &Value) -> String {
-    nano_per_1k.as_u64().map_or_else(|| "-".to_owned(), |nano| format!("${}", decimal(nano, 6)))
+fn dollars(nano_per_1k: u64) -> String {
+    format!("${}", decimal(nano_per_1k, 6))
 }
 
 /// Formats the parts of a price other than the three standard prices.
-pub(super) fn extra_prices(price: &Value) -> String {
+pub(super) fn extra_prices(price: &ModelPrice) -> String {
     let mut parts = Vec::new();
-    if price["free"] == true {
+    if price.free {
         parts.push("free".to_owned());
     }
-    for (field, what) in
-        [("cache_write_nano_usd_per_1k", "cache write"), ("cache_write_1h_nano_usd_per_1k", "1-hour cache write")]
-    {
-        if price[field].as_u64().is_some_and(|nano| nano > 0) {
-            parts.push(format!("{what} {}", dollars(&price[field])));
+    for (nano, label) in [
+        (price.cache_write_nano_usd_per_1k, "cache write"),
+        (price.cache_write_1h_nano_usd_per_1k, "1-hour cache write"),
+    ] {
+        if let Some(nano) = nano.filter(|nano| *nano > 0) {
+            parts.push(format!("{label} {}", dollars(nano)));
         }
     }
-    for rate in price["rates"].as_array().into_iter().flatten() {
-        let class = rate["class"].as_str().filter(|class| *class != "standard");
-        let above = rate["above_tokens"].as_u64().filter(|above| *above > 0).map(|above| format!("above {above}"));
-        let when = class.map(str::to_owned).into_iter().chain(above).collect::<Vec<_>>().join(" ");
-        parts.push(format!("{when} {}/{}", dollars(&rate[STANDARD_FIELDS[0]]), dollars(&rate[STANDARD_FIELDS[1]])));
+    for rate in &price.rates {
+        let class = (rate.class != "standard").then(|| rate.class.clone());
+        let above = (rate.above_tokens > 0).then(|| format!("above {}", rate.above_tokens));
+        let condition = class.into_iter().chain(above).collect::<Vec<_>>().join(" ");
+        parts.push(format!(
+            "{condition} {}/{}",
+            dollars(rate.input_nano_usd_per_1k),
+            dollars(rate.output_nano_usd_per_1k)
+        ));
     }
     for field in &OPTIONAL_PRICES {
-        let Some(value) = price[field.name].as_u64() else { continue };
+        let Some(value) = price.optional.get(field.name) else { continue };
         parts.push(match field.unit {
             PriceUnit::Tokens | PriceUnit::Characters => format!("{} ${}/M", field.label, decimal(value, 6)),
             PriceUnit::Each => format!("{} ${}", field.label, decimal(value, 9)),
             PriceUnit::Percent => format!("{} {value}%", field.label),
         });
     }
-    for image in price["images"].as_array().into_iter().flatten() {
-        let options = ["quality", "size"].map(|name| image[name].as_str().unwrap_or_default()).join(" ");
-        parts.push(format!("{} image ${}", options.trim(), decimal(image["nano_usd"].as_u64().unwrap_or(0), 9)));
+    for image in &price.images {
+        let options = format!("{} {}", image.quality, image.size);
+        parts.push(format!("{} image ${}", options.trim(), decimal(image.nano_usd, 9)));
     }
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
@@ -83,9 +101,11 @@ mod tests {
     #[test]
     fn prices_are_shown_per_million_tokens() {
         let price = json!({ "model": "gpt", "input_nano_usd_per_1k": 2_500_000, "source": "database" });
-        assert!(render_list(&[price]).ends_with("gpt    $2.5     -         -         -     database  -"));
-        let none = json!({ "model": "gpt", "from": null, "source": null });
-        assert!(render_list(&[none]).ends_with("gpt    -        -         -         -     no price  -"));
+        let price = serde_json::from_value(price).unwrap();
+        assert!(render_list(&[price], &[]).ends_with("gpt    $2.5     $0        -         -     database  -"));
+        assert!(
+            render_list(&[], &["gpt".to_owned()]).ends_with("gpt    -        -         -         -     no price  -")
+        );
         assert_eq!(
             (decimal(1, 6), decimal(30_000_000, 6), decimal(0, 6)),
             ("0.000001".into(), "30".into(), "0".into())
@@ -101,6 +121,6 @@ mod tests {
         });
         let expected =
             "cache write $0.125, batch $0.05/$0.25, above 100000 $0.5/$0.000001, in a region 110%, web search $0.01";
-        assert_eq!(extra_prices(&price), expected);
+        assert_eq!(extra_prices(&serde_json::from_value(price).unwrap()), expected);
     }
 }

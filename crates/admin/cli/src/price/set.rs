@@ -1,9 +1,10 @@
 //! Builds the price for `gateway model price set` from the command's options.
 
 use crate::limits::nano_usd;
+use admin_api::spend::price_parts::{OptionalPrices, PriceRate};
+use admin_api::spend::prices::{ImagePriceInput, PriceInput, SetPriceRequest};
 use clap::Args;
-use gateway_config::prices::{ImagePrice, Rate, ServiceClass};
-use serde_json::{Value, json};
+use gateway_config::prices::ServiceClass;
 
 /// The factor between providers' prices per million tokens and the gateway's prices per thousand tokens.
 const THOUSANDS_PER_MILLION: u64 = 1_000;
@@ -72,7 +73,7 @@ pub(crate) struct SetArgs {
     /// Prices that apply to long prompts or to a specific service tier, in USD per million tokens, e.g.
     /// `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`. Can be repeated.
     #[arg(long = "rate", value_name = "RATE", value_parser = rate, help_heading = TEXT_HEADING)]
-    rates: Vec<Rate>,
+    rates: Vec<PriceRate>,
     /// Token price for requests to a regional endpoint, as a percentage of the standard price, e.g. 110.
     #[arg(long, value_name = "N", help_heading = TEXT_HEADING)]
     region_percent: Option<u64>,
@@ -184,7 +185,7 @@ pub(crate) struct SetArgs {
     /// Price in USD per generated image of a given size or quality, e.g. `size=1792x1024,quality=hd,usd=0.12`. Can be
     /// repeated.
     #[arg(long = "image-price", value_name = "PRICE", value_parser = image_price, help_heading = UNITS_HEADING)]
-    images: Vec<ImagePrice>,
+    images: Vec<ImagePriceInput>,
     /// Price in USD per minute of transcribed audio, e.g. 0.006.
     #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS_HEADING)]
     minute_usd: Option<u64>,
@@ -212,42 +213,41 @@ pub(crate) struct SetArgs {
 
 impl SetArgs {
     /// Returns the request body. It contains only the given fields, so that earlier releases also accept it.
-    pub(super) fn body(&self) -> Value {
-        let mut body = json!({
-            "input_nano_usd_per_1k": self.input_usd_per_million,
-            "output_nano_usd_per_1k": self.output_usd_per_million,
-            "cached_input_nano_usd_per_1k": self.cached_input_usd_per_million,
-            "cache_write_nano_usd_per_1k": self.cache_write_usd_per_million,
-            "cache_write_1h_nano_usd_per_1k": self.cache_write_1h_usd_per_million,
-            "rates": self.rates,
-            "region_percent": self.region_percent,
-            "web_search_nano_usd": self.web_search_usd,
-            "file_search_nano_usd": self.file_search_usd,
-            "code_run_nano_usd": self.code_run_usd,
-            "maps_search_nano_usd": self.maps_search_usd,
-            "audio_input_nano_usd_per_1k": self.audio_input_usd_per_million,
-            "audio_output_nano_usd_per_1k": self.audio_output_usd_per_million,
-            "cached_audio_input_nano_usd_per_1k": self.cached_audio_input_usd_per_million,
-            "image_input_nano_usd_per_1k": self.image_input_usd_per_million,
-            "image_output_nano_usd_per_1k": self.image_output_usd_per_million,
-            "cached_image_input_nano_usd_per_1k": self.cached_image_input_usd_per_million,
-            "video_input_nano_usd_per_1k": self.video_input_usd_per_million,
-            "video_output_nano_usd_per_1k": self.video_output_usd_per_million,
-            "images": self.images,
-            "media_input_nano_usd_per_1k": self.media_input_usd_per_million,
-            "media_output_nano_usd_per_1k": self.media_output_usd_per_million,
-            "image_nano_usd": self.image_usd,
-            "minute_nano_usd": self.minute_usd,
-            "characters_nano_usd_per_1k": self.characters_usd_per_million,
-            "page_nano_usd": self.page_usd,
-            "request_nano_usd": self.request_usd,
-            "free": self.free,
-            "from": self.from,
-            "dry_run": self.dry_run,
-        });
-        let is_said = |value: &Value| !value.is_null() && *value != json!(false) && *value != json!([]);
-        body.as_object_mut().into_iter().for_each(|body| body.retain(|_, value| is_said(value)));
-        body
+    pub(super) fn body(&self) -> SetPriceRequest {
+        let optional = OptionalPrices {
+            region_percent: self.region_percent,
+            web_search_nano_usd: self.web_search_usd,
+            file_search_nano_usd: self.file_search_usd,
+            code_run_nano_usd: self.code_run_usd,
+            maps_search_nano_usd: self.maps_search_usd,
+            audio_input_nano_usd_per_1k: self.audio_input_usd_per_million,
+            audio_output_nano_usd_per_1k: self.audio_output_usd_per_million,
+            cached_audio_input_nano_usd_per_1k: self.cached_audio_input_usd_per_million,
+            image_input_nano_usd_per_1k: self.image_input_usd_per_million,
+            image_output_nano_usd_per_1k: self.image_output_usd_per_million,
+            cached_image_input_nano_usd_per_1k: self.cached_image_input_usd_per_million,
+            video_input_nano_usd_per_1k: self.video_input_usd_per_million,
+            video_output_nano_usd_per_1k: self.video_output_usd_per_million,
+            media_input_nano_usd_per_1k: self.media_input_usd_per_million,
+            media_output_nano_usd_per_1k: self.media_output_usd_per_million,
+            image_nano_usd: self.image_usd,
+            minute_nano_usd: self.minute_usd,
+            characters_nano_usd_per_1k: self.characters_usd_per_million,
+            page_nano_usd: self.page_usd,
+            request_nano_usd: self.request_usd,
+        };
+        let price = PriceInput {
+            input_nano_usd_per_1k: self.input_usd_per_million,
+            output_nano_usd_per_1k: self.output_usd_per_million,
+            cached_input_nano_usd_per_1k: self.cached_input_usd_per_million,
+            cache_write_nano_usd_per_1k: self.cache_write_usd_per_million,
+            cache_write_1h_nano_usd_per_1k: self.cache_write_1h_usd_per_million,
+            optional,
+            free: self.free,
+            rates: self.rates.clone(),
+            images: self.images.clone(),
+        };
+        SetPriceRequest { price, from: self.from.clone(), dry_run: self.dry_run }
     }
 }
 
@@ -268,8 +268,8 @@ fn fee(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a rate such as `above=200000,input=5,output=22.5`.
-fn rate(text: &str) -> Result<Rate, String> {
-    let mut rate = Rate::default();
+fn rate(text: &str) -> Result<PriceRate, String> {
+    let mut rate = PriceRate::default();
     let mut named = Vec::new();
     for part in text.split(',') {
         let (name, value) =
@@ -284,7 +284,8 @@ fn rate(text: &str) -> Result<Rate, String> {
             }
             "class" => {
                 let class = ServiceClass::ALL.into_iter().find(|class| class.name() == value);
-                rate.class = class.ok_or_else(|| format!("`class` must be one of {}", names()))?;
+                let class = class.ok_or_else(|| format!("`class` must be one of {}", names()))?;
+                class.name().clone_into(&mut rate.class);
             }
             "input" => rate.input_nano_usd_per_1k = price()?,
             "output" => rate.output_nano_usd_per_1k = price()?,
@@ -309,8 +310,8 @@ fn rate(text: &str) -> Result<Rate, String> {
 }
 
 /// Reads `size=1792x1024,quality=hd,usd=0.12`. The gateway validates the size and quality.
-fn image_price(text: &str) -> Result<ImagePrice, String> {
-    let mut image = ImagePrice::default();
+fn image_price(text: &str) -> Result<ImagePriceInput, String> {
+    let mut image = ImagePriceInput::default();
     let mut usd = None;
     for part in text.split(',') {
         match part.split_once('=').map(|(name, value)| (name.trim(), value.trim())) {
@@ -320,7 +321,7 @@ fn image_price(text: &str) -> Result<ImagePrice, String> {
             _ => return Err(format!("`{part}` must be `size=WIDTHxHEIGHT`, `quality=NAME` or `usd=USD`")),
         }
     }
-    Ok(ImagePrice { nano_usd: usd.ok_or("must include the price, e.g. `usd=0.12`")?, ..image })
+    Ok(ImagePriceInput { nano_usd: Some(usd.ok_or("must include the price, e.g. `usd=0.12`")?), ..image })
 }
 
 fn names() -> String {
@@ -343,10 +344,18 @@ mod tests {
 
     #[test]
     fn a_rate_is_for_a_class_or_for_long_prompts() {
-        let expected = Rate::new(ServiceClass::Batch, 200_000, [5_000_000, 22_500_000, 500_000, 6_250_000, 10_000_000]);
+        let expected = PriceRate {
+            class: "batch".to_owned(),
+            above_tokens: 200_000,
+            input_nano_usd_per_1k: 5_000_000,
+            output_nano_usd_per_1k: 22_500_000,
+            cached_input_nano_usd_per_1k: 500_000,
+            cache_write_nano_usd_per_1k: 6_250_000,
+            cache_write_1h_nano_usd_per_1k: 10_000_000,
+        };
         let all = "class=batch, above=200000,input=5,output=22.5,cached=0.5,cache-write=6.25,cache-write-1h=10";
         assert_eq!(rate(all), Ok(expected));
-        for (wrong, said) in [
+        for (wrong, message) in [
             ("input=5,output=5", "above=TOKENS"),
             ("above=5,input=5", "output=USD"),
             ("class=best,input=5,output=5", "standard, priority, flex, batch"),
@@ -354,7 +363,7 @@ mod tests {
             ("above", "must have the form"),
             ("above=5,input=-5,output=5", "input: must be a price in USD"),
         ] {
-            assert!(rate(wrong).unwrap_err().contains(said), "{wrong}: {:?}", rate(wrong));
+            assert!(rate(wrong).unwrap_err().contains(message), "{wrong}: {:?}", rate(wrong));
         }
     }
 }

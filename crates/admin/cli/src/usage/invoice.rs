@@ -6,15 +6,14 @@
 
 use crate::failure::Failure;
 use crate::sheet::{self, Sheet};
+use admin_api::spend::invoices::InvoiceLine;
 use clap::ValueEnum;
 use jiff::civil::Date;
-use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The provider that issued an invoice.
-#[derive(Clone, Copy, Debug, ValueEnum, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Vendor {
     Openai,
     Anthropic,
@@ -39,18 +38,18 @@ const TOKEN_COLUMNS: [&str; 9] = [
     "usage_output_tokens",
 ];
 
-/// The billed data for one item on one day.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Line {
-    day: String,
-    item: String,
-    pub(super) cost_nano_usd: Option<i64>,
-    pub(super) tokens: Option<u64>,
-    /// The number of source rows with whole-cent amounts, which may have been rounded.
-    rounded: u64,
+impl Vendor {
+    /// Returns the provider's name in the admin API.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Openai => "openai",
+            Self::Anthropic => "anthropic",
+            Self::Google => "google",
+        }
+    }
 }
 
-pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<Line>, Failure> {
+pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<InvoiceLine>, Failure> {
     let (column, place) = match vendor {
         Vendor::Openai => {
             ("start_time", "Export the file from OpenAI's Usage page: choose Cost, by day, grouped by line item.")
@@ -64,7 +63,7 @@ pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<Line>, Failure> {
     lines(&sheet).map_err(|why| Failure::Usage(format!("Cannot read {}: {why}. {place}", file.display())))
 }
 
-fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
+fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<InvoiceLine>, String> {
     let at = |name: &str| head.iter().position(|column| column == name);
     let day_at = DAY_COLUMNS.into_iter().find_map(at).ok_or("the file has no date column")?;
     let cost_at = COST_COLUMNS.into_iter().find_map(at);
@@ -76,7 +75,7 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
     let numbers = || TOKEN_COLUMNS.into_iter().map(at).chain([cost_at]).flat_map(column);
     let decimal = sheet::decimal_separator(column(cost_at)).or_else(|| sheet::decimal_separator(numbers()));
     let day_form = infer_date_format(column(Some(day_at)))?;
-    let mut all: BTreeMap<(Date, String), Line> = BTreeMap::new();
+    let mut all: BTreeMap<(Date, String), InvoiceLine> = BTreeMap::new();
     for (line, row) in rows {
         let text =
             |at: Option<usize>| at.and_then(|at| row.get(at)).map(String::as_str).filter(|cell| !cell.is_empty());
@@ -106,13 +105,13 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
         if cost.is_none() && tokens.is_none() {
             continue;
         }
-        let said = format!(
+        let tier_text = format!(
             "{} {} {}",
             cell("usage_type"),
             cell("service_tier"),
             if cell("batch") == "true" { "batch" } else { "" }
         );
-        let class = ["batch", "priority", "flex"].into_iter().find(|class| said.contains(class));
+        let class = ["batch", "priority", "flex"].into_iter().find(|class| tier_text.contains(class));
         let item = ITEM_COLUMNS
             .into_iter()
             .find_map(|name| text(at(name)))
@@ -120,8 +119,11 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
             .chain(class)
             .collect::<Vec<_>>()
             .join(", ");
-        let sum =
-            all.entry((day, item.clone())).or_insert_with(|| Line { day: day.to_string(), item, ..Line::default() });
+        let sum = all.entry((day, item.clone())).or_insert_with(|| InvoiceLine {
+            day: day.to_string(),
+            item,
+            ..InvoiceLine::default()
+        });
         let cost = cost.map(|dollars| (dollars * 1e9).round() as i64);
         sum.rounded += u64::from(cost.is_some_and(|nano| nano % 10_000_000 == 0));
         sum.cost_nano_usd = sum.cost_nano_usd.into_iter().chain(cost).reduce(i64::saturating_add);
@@ -178,7 +180,8 @@ mod tests {
     fn parse_invoice(vendor: Vendor, text: &str) -> Result<Vec<String>, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
-        let shown = |line: &Line| format!("{} {} {:?} {:?}", line.day, line.item, line.cost_nano_usd, line.tokens);
+        let shown =
+            |line: &InvoiceLine| format!("{} {} {:?} {:?}", line.day, line.item, line.cost_nano_usd, line.tokens);
         read(vendor, file.path()).map(|lines| lines.iter().map(shown).collect()).map_err(|why| why.to_string())
     }
 

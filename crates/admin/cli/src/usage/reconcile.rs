@@ -2,12 +2,11 @@
 
 use super::invoice::{self, Vendor};
 use crate::Context;
-use crate::client::Call;
 use crate::failure::Failure;
-use crate::output::{cell, table};
+use crate::output::{list_cell, table, text_cell};
+use admin_api::spend::invoices::{InvoiceReconciliation, RECONCILE, ReconcileInvoiceRequest};
 use base::format::signed_money;
 use clap::Args;
-use serde_json::{Value, json};
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
@@ -45,11 +44,11 @@ impl ReconcileArgs {
         if lines.iter().any(|line| line.cost_nano_usd.is_some() && line.tokens.is_some()) {
             lines.retain(|line| line.cost_nano_usd.is_some());
         }
-        let body =
-            json!({ "vendor": self.vendor, "providers": self.providers, "time_zone": self.time_zone, "lines": lines });
-        let found: Value = context.client.json(Call::post(&["usage", "reconcile"], &body).with_long_timeout()).await?;
-        context.output.show(&found, |found| render(found, self.all))?;
-        if found["agree"] == true {
+        let vendor = self.vendor.name().to_owned();
+        let body = ReconcileInvoiceRequest { vendor, providers: self.providers, time_zone: self.time_zone, lines };
+        let result = context.client.call_slow(RECONCILE.with_body(&body)).await?;
+        context.output.show(&result, |result| render(result, self.all))?;
+        if result.agree {
             Ok(())
         } else {
             Err(Failure::Unhealthy(
@@ -59,34 +58,31 @@ impl ReconcileArgs {
     }
 }
 
-fn render(found: &Value, all: bool) -> String {
-    let amounts = |of: &Value| {
-        let [billed, booked] = ["billed_nano_usd", "booked_nano_usd"].map(|name| of[name].as_i64().unwrap_or(0));
-        [billed, booked, billed.saturating_sub(booked)].map(signed_money)
-    };
-    let rows = || found["rows"].as_array().into_iter().flatten();
-    let reasons = |row: &Value| row["reasons"].as_array().cloned().unwrap_or_default();
-    let shown = rows().filter(|row| all || row["agrees"] != true).map(|row| {
-        let why: Vec<String> = reasons(row).iter().map(|reason| cell(&reason["what"])).collect();
-        [cell(&row["day"]), cell(&row["model"])]
-            .into_iter()
-            .chain(amounts(row))
-            .chain([why.join("; ")])
-            .collect::<Vec<_>>()
+fn render(result: &InvoiceReconciliation, all: bool) -> String {
+    let rows = result.rows.iter().filter(|row| all || !row.agrees).map(|row| {
+        let reasons: Vec<String> = row.reasons.iter().map(|reason| text_cell(reason.what.as_str())).collect();
+        [
+            text_cell(row.day.as_str()),
+            text_cell(row.model.as_str()),
+            signed_money(row.billed_nano_usd),
+            signed_money(row.booked_nano_usd),
+            signed_money(row.billed_nano_usd.saturating_sub(row.booked_nano_usd)),
+            reasons.join("; "),
+        ]
     });
-    let shown = shown.collect::<Vec<_>>();
-    let [billed, booked, _] = amounts(found);
-    let [from, through, zone, providers] = ["from", "through", "time_zone", "providers"].map(|name| cell(&found[name]));
-    let agree = rows().filter(|row| row["agrees"] == true).count();
+    let rows: Vec<_> = rows.collect();
+    let [billed, recorded] = [result.billed_nano_usd, result.booked_nano_usd].map(signed_money);
+    let [from, through, zone] = [&result.from, &result.through, &result.time_zone].map(|text| text_cell(text.as_str()));
     let mut text = format!(
-        "{from} through {through} ({zone}), targets: {providers}\nBilled {billed}, recorded {booked}. {agree} of {} \
-         lines match.",
-        rows().count()
+        "{from} through {through} ({zone}), targets: {}\nBilled {billed}, recorded {recorded}. {} of {} lines match.",
+        list_cell(&result.providers),
+        result.rows.iter().filter(|row| row.agrees).count(),
+        result.rows.len()
     );
-    if !shown.is_empty() {
-        text += &format!("\n\n{}", table(&["DAY", "MODEL", "BILLED", "RECORDED", "DIFFERENCE", "REASON"], shown));
+    if !rows.is_empty() {
+        text += &format!("\n\n{}", table(&["DAY", "MODEL", "BILLED", "RECORDED", "DIFFERENCE", "REASON"], rows));
     }
-    if rows().flat_map(reasons).any(|reason| reason["kind"] == "price") {
+    if result.rows.iter().flat_map(|row| &row.reasons).any(|reason| reason.kind == "price") {
         text += "\n\nTo correct the recorded costs, run `gateway model price set MODEL --from DAY` with the right \
                  price. Add `--dry-run` to preview the correction.";
     }

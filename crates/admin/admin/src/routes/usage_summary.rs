@@ -1,0 +1,146 @@
+//! `/api/v1/admin/usage/summary`: usage totals, grouped by dimensions from [`GroupBy::ALL`].
+
+use super::handler::{Input, Outcome, Reply};
+use super::period::period;
+use super::principal::AdminPrincipal;
+use super::usage::{Format, parse_format};
+use super::usage_report::{self as report, COLUMNS, sum_cells, to_store_error};
+use super::{Admin, focus_export};
+use crate::error::AdminError;
+use crate::reports::csv_writer::{CSV, Cell, CsvWriter};
+use admin_api::spend::usage_summary::{UsageFilter, UsageSummary, UsageSummaryQuery};
+use axum::extract::State;
+use axum::response::IntoResponse;
+use http::header::CONTENT_TYPE;
+use ledger::model::ScopeKind;
+use store::identity::{KeyRef, OwnerRef, ReportSize};
+use store::usage::{GroupBy, Period, ReportFilter, UsageSum, usage_report, usage_sums};
+
+const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
+
+pub(super) async fn summarize(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    input: Input<UsageSummaryQuery>,
+) -> Outcome<UsageSummary> {
+    let UsageSummaryQuery { period: period_fields, by, format, filter } = input.query()?;
+    let calendar = admin.quotas.calendar.clone();
+    let period = period(&period_fields, &calendar)?;
+    let is_focus = format.as_deref() == Some("focus");
+    let is_workbook = format.as_deref() == Some("xlsx");
+    let is_csv = is_focus || is_workbook || parse_format(format.as_deref())? == Some(Format::Csv);
+    let mut filter = resolve_filter(&admin, filter).await?;
+    if let Some(own) = who.team()? {
+        who.require_view(filter.team.or(Some(own)))?;
+        filter.team = Some(own);
+    }
+    if is_focus {
+        return Ok(file(CSV, focus_export::export(&admin, filter, period).await?));
+    }
+    let by = parse_groupings(by.as_deref().unwrap_or_default())?;
+    if let ([by], true) = (&by[..], filter == ReportFilter::default() && !is_workbook) {
+        return summarize_by(&admin, *by, period, is_csv).await;
+    }
+    if by.contains(&GroupBy::Session) {
+        return Err(AdminError::invalid(
+            "by",
+            "A report by session cannot be combined with other groupings or with filters.",
+        ));
+    }
+    if (1..by.len()).any(|index| by[..index].contains(&by[index])) {
+        return Err(AdminError::invalid("by", "must not list the same grouping twice"));
+    }
+    let groupings = by.clone();
+    let rows = admin.identity.report(ReportSize::Sum, move |database| async move {
+        usage_report(&database, &groupings, &filter, period, &calendar).await.map_err(to_store_error)
+    });
+    let rows = rows.await?;
+    if is_workbook {
+        return Ok(file(XLSX, report::as_workbook(&by, &rows).await?));
+    }
+    if is_csv {
+        return Ok(file(CSV, report::as_csv(&by, &rows)));
+    }
+    let sums = if by.len() == 1 {
+        let sums = rows.into_iter().map(|mut row| UsageSum {
+            of: row.of.pop().unwrap_or_default(),
+            name: row.names.pop().flatten(),
+            ..row.sum
+        });
+        sums.map(report::single_group).collect()
+    } else {
+        report::as_json(&by, &rows)
+    };
+    let names: Vec<&str> = by.iter().map(|by| by.as_str()).collect();
+    Ok(Reply::ok(&UsageSummary { by: names.join(","), sums }))
+}
+
+/// Returns an unfiltered report with one grouping.
+async fn summarize_by(admin: &Admin, by: GroupBy, period: Period, is_csv: bool) -> Outcome<UsageSummary> {
+    let calendar = admin.quotas.calendar.clone();
+    let sums = admin.identity.report(ReportSize::Sum, move |database| async move {
+        usage_sums(&database, by, period, &calendar).await.map_err(to_store_error)
+    });
+    let sums = sums.await?;
+    if is_csv {
+        return Ok(file(CSV, csv_totals(by, &sums)));
+    }
+    let sums = sums.into_iter().map(report::single_group).collect();
+    Ok(Reply::ok(&UsageSummary { by: by.as_str().to_owned(), sums }))
+}
+
+fn parse_groupings(text: &str) -> Result<Vec<GroupBy>, AdminError> {
+    let by: Option<Vec<GroupBy>> = text.split(',').map(|name| GroupBy::parse(name.trim())).collect();
+    by.ok_or_else(|| {
+        let names = GroupBy::ALL.map(GroupBy::as_str).join(", ");
+        AdminError::invalid("by", format!("must be one of {names}, or a comma-separated list of them"))
+    })
+}
+
+/// Looks up the key, user and team that a filter specifies.
+async fn resolve_filter(admin: &Admin, filter: UsageFilter) -> Result<ReportFilter, AdminError> {
+    let UsageFilter { key, user, team, model, provider, tag, top } = filter;
+    let key = match key {
+        Some(name) => {
+            let key = admin.identity.key(&KeyRef::parse(&name)?).await;
+            Some(key.map_err(AdminError::with_name(&name))?.caller.key_id)
+        }
+        None => None,
+    };
+    let user = owner_id(admin, ScopeKind::User, user).await?;
+    let team = owner_id(admin, ScopeKind::Team, team).await?;
+    Ok(ReportFilter { key, user, team, model, provider, tag, top: top.map(|top| top as usize) })
+}
+
+async fn owner_id(admin: &Admin, kind: ScopeKind, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {
+    let Some(name) = name else { return Ok(None) };
+    let owner = admin.identity.owner(kind, &OwnerRef::parse(&name)).await;
+    Ok(Some(owner.map_err(AdminError::with_name(&name))?.scope.id))
+}
+
+fn file(content_type: &'static str, content: impl IntoResponse) -> Reply<UsageSummary> {
+    Reply::raw(([(CONTENT_TYPE, content_type)], content).into_response())
+}
+
+fn csv_totals(by: GroupBy, sums: &[UsageSum]) -> String {
+    let mut csv = CsvWriter::new(Some(&format!("{},name,{COLUMNS}", by.as_str())));
+    for sum in sums {
+        let labels = [Cell::Text(&sum.of), Cell::Text(sum.name.as_deref().unwrap_or(""))];
+        csv.write_row(labels.into_iter().chain(sum_cells(sum)));
+    }
+    csv.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes::validation::request_schema;
+    use admin_api::spend::usage::ListUsageQuery;
+    use store::usage::{PAGE_MAX, REPORT_ROWS_MAX};
+
+    #[test]
+    fn the_documented_maximums_match_the_store() {
+        assert_eq!(request_schema::<UsageSummaryQuery>()["properties"]["top"]["maximum"], REPORT_ROWS_MAX);
+        assert_eq!(request_schema::<ListUsageQuery>()["properties"]["limit"]["maximum"], PAGE_MAX);
+    }
+}
