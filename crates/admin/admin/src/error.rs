@@ -15,7 +15,7 @@ const KEY_PREFIX_CHARS_MAX: usize = 16;
 
 /// An error from an admin API request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AdminError {
+pub(crate) enum AdminError {
     /// The request has no usable credential.
     #[error(
         "Authentication is required. Send the admin key or an API key in the `Authorization: Bearer KEY` header, or \
@@ -98,7 +98,7 @@ pub enum AdminError {
 
 impl AdminError {
     /// Builds the error for an invalid field. URLs in the message are redacted.
-    pub fn invalid(field: &str, problem: impl Into<String>) -> Self {
+    pub(crate) fn invalid(field: &str, problem: impl Into<String>) -> Self {
         Self::Invalid { field: field.to_owned(), problem: gateway_config::redact::text(&problem.into()) }
     }
 

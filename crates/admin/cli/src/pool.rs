@@ -1,14 +1,12 @@
 //! `gateway model limits`: the capacity behind each model.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
 use super::limits::count;
 use super::output::table;
-use admin::{PoolChange, PoolView};
+use admin_api::limits::pools::{self, ModelLimitValues, ModelLimits, UpdateModelLimitsRequest};
 use base::format;
 use clap::{Args, Subcommand};
-use gateway_config::DegradedMode;
 use serde_json::Value;
 
 const TOKENS_HEADING: &str = "Token limits";
@@ -44,7 +42,7 @@ pub(super) enum PoolCommand {
     },
 }
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct Limits {
     /// Maximum requests per minute.
@@ -83,21 +81,22 @@ pub(super) struct Limits {
     /// `fair_share` serves requests up to the node's share of the limits. `fail_open` serves requests without enforcing
     /// any limits.
     #[arg(long, value_name = "MODE", value_parser = mode)]
-    degraded_mode: Option<DegradedMode>,
+    degraded_mode: Option<String>,
     /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts only
     /// until the next scheduled change.
     #[arg(long)]
     keep: bool,
 }
 
-fn mode(text: &str) -> Result<DegradedMode, String> {
-    serde_json::from_value(Value::String(text.to_owned()))
+fn mode(text: &str) -> Result<String, String> {
+    serde_json::from_value::<gateway_config::DegradedMode>(text.into())
+        .map(|_| text.to_owned())
         .map_err(|_| "must be fail_closed, fair_share or fail_open".to_owned())
 }
 
-impl From<Limits> for PoolChange {
+impl From<Limits> for UpdateModelLimitsRequest {
     fn from(limits: Limits) -> Self {
-        Self {
+        let values = ModelLimitValues {
             tokens_per_sec: limits.tokens_per_sec,
             tokens_per_min: limits.tpm,
             rps: limits.rps,
@@ -109,8 +108,8 @@ impl From<Limits> for PoolChange {
             degraded_mode: limits.degraded_mode,
             input_tokens_per_min: limits.input_tpm,
             output_tokens_per_min: limits.output_tpm,
-            keep: limits.keep.then_some(true),
-        }
+        };
+        Self { limits: values, version: None, keep: limits.keep }
     }
 }
 
@@ -118,33 +117,27 @@ impl PoolCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             PoolCommand::List => {
-                let pools: Value = context.client.json(Call::get(&["pools"])).await?;
-                let rows = pools.get("pools").or_else(|| pools.get("data")).unwrap_or(&pools).clone();
-                let rows: Vec<PoolView> =
-                    serde_json::from_value(rows).map_err(|error| Failure::unexpected_response(&error))?;
-                context.output.show(&pools, |_| show(&rows))
+                let list = context.client.call(pools::LIST.request()).await?;
+                context.output.show(&list, |list| show(&list.pools))
             }
             PoolCommand::Show { model } => {
-                let pool: PoolView = context.client.json(Call::get(&["pools", &model])).await?;
-                context.output.show(&pool, |pool| limit_table(std::slice::from_ref(pool)))
+                let pool = context.client.call(pools::GET.request().at(model)).await?;
+                context.output.show(&pool, |pool| limit_table(std::slice::from_ref(&**pool)))
             }
             PoolCommand::Update { model, limits } => {
-                let change = PoolChange::from(limits);
-                let pool: PoolView = context.client.json(Call::put(&["pools", &model], &change)).await?;
-                context.output.show(&pool, |pool| show(std::slice::from_ref(pool)))
+                let pool = context.client.call(pools::UPDATE.with_body(&limits.into()).at(model)).await?;
+                context.output.show(&pool, |pool| show(std::slice::from_ref(&**pool)))
             }
             PoolCommand::Delete { model } => {
                 context.confirm(&format!("This deletes all limits of model \"{model}\""), &model)?;
-                let _: Value = context.client.json(Call::delete(&["pools", &model])).await?;
-                context.output.show(&serde_json::json!({ "model": model, "removed": true }), |_| {
-                    format!("Deleted all limits of model \"{model}\".")
-                })
+                let deletion = context.client.call(pools::DELETE.request().at(&model)).await?;
+                context.output.show(&deletion, |_| format!("Deleted all limits of model \"{model}\"."))
             }
         }
     }
 }
 
-pub(super) fn show(pools: &[PoolView]) -> String {
+pub(super) fn show(pools: &[ModelLimits]) -> String {
     let head = [
         "MODEL",
         "TOKENS",
@@ -174,7 +167,7 @@ pub(super) fn show(pools: &[PoolView]) -> String {
                 number(limits.context),
                 pool.usage.in_flight.to_string(),
                 pool.usage.waiting.to_string(),
-                pool.in_file.map_or_else(|| "-".to_owned(), |_| "differs".to_owned()),
+                pool.in_file.as_ref().map_or_else(|| "-".to_owned(), |_| "differs".to_owned()),
                 provider(pool),
                 scheduled_limits(pool),
                 sources(pool),
@@ -184,20 +177,21 @@ pub(super) fn show(pools: &[PoolView]) -> String {
 }
 
 /// Reads the limits of a model or a target from a response of `/models`.
-pub(super) fn read_limits(name: String, shown: &Value) -> PoolView {
-    PoolView {
+// LEGACY
+pub(super) fn read_limits(name: String, shown: &Value) -> ModelLimits {
+    ModelLimits {
         model: name,
         limits: serde_json::from_value(shown["limits"].clone()).unwrap_or_default(),
         sources: serde_json::from_value(shown["sources"].clone()).unwrap_or_default(),
         set_by: serde_json::from_value(shown["set_by"].clone()).unwrap_or_default(),
-        ..PoolView::default()
+        ..ModelLimits::default()
     }
 }
 
 /// Returns a table with one row for each limit.
-pub(super) fn limit_table(pools: &[PoolView]) -> String {
+pub(super) fn limit_table(pools: &[ModelLimits]) -> String {
     let rows = pools.iter().flat_map(|pool| {
-        pool.describe_limits().into_iter().map(|[limit, value, source]| [pool.model.clone(), limit, value, source])
+        describe_limits(pool).into_iter().map(|[limit, value, source]| [pool.model.clone(), limit, value, source])
     });
     let rows: Vec<_> = rows.collect();
     if rows.is_empty() {
@@ -207,8 +201,45 @@ pub(super) fn limit_table(pools: &[PoolView]) -> String {
     }
 }
 
+/// Returns the name, the value and the source of each limit that is set or was removed.
+pub(super) fn describe_limits(pool: &ModelLimits) -> Vec<[String; 3]> {
+    let limits = &pool.limits;
+    let rate = |per_sec: Option<u64>, per_min: Option<u64>, burst: Option<u64>| {
+        let per_min = || per_min.map(|units| format!("{}/min", format::count(units)));
+        let rate = per_sec.map(|units| format!("{}/s", format::count(units))).or_else(per_min)?;
+        Some(burst.map_or_else(|| rate.clone(), |burst| format!("{rate}, burst {}", format::count(burst))))
+    };
+    let all = [
+        ("requests", "Requests", rate(limits.rps, limits.rpm, limits.burst_requests)),
+        ("tokens", "Tokens", rate(limits.tokens_per_sec, limits.tokens_per_min, limits.burst_tokens)),
+        ("input_tokens", "Input tokens", rate(None, limits.input_tokens_per_min, None)),
+        ("output_tokens", "Output tokens", rate(None, limits.output_tokens_per_min, None)),
+        ("concurrent", "Concurrent requests", limits.concurrent.map(format::count)),
+        ("degraded_mode", "Degraded mode", limits.degraded_mode.clone()),
+    ];
+    let rows = all.into_iter().filter_map(|(limit, name, value)| {
+        let source = match (pool.sources.get(limit)?.as_str(), pool.set_by.get(limit)) {
+            ("time_rule", Some(rule)) => rule.replacen("time rule", "schedule", 1),
+            ("override", _) => "override (`model limits update`, the console or another node's file)".to_owned(),
+            (source, _) => source_label(source).to_owned(),
+        };
+        Some([name.to_owned(), value.unwrap_or_else(|| "unlimited".to_owned()), source])
+    });
+    rows.collect()
+}
+
+/// Returns the display name of a limit's source.
+fn source_label(source: &str) -> &str {
+    match source {
+        "file" => "config file",
+        "model" => "model settings",
+        "time_rule" => "schedule",
+        other => other,
+    }
+}
+
 /// Returns a pool's limits for one table cell.
-pub(super) fn summary(pool: &PoolView) -> String {
+pub(super) fn summary(pool: &ModelLimits) -> String {
     let limits = &pool.limits;
     let all = [
         (rate(limits.rps, limits.rpm), "requests"),
@@ -221,17 +252,17 @@ pub(super) fn summary(pool: &PoolView) -> String {
 }
 
 /// Returns the source that all limits of a pool share, or else the source of each.
-pub(super) fn sources(pool: &PoolView) -> String {
+pub(super) fn sources(pool: &ModelLimits) -> String {
     let Some(first) = pool.sources.values().next() else { return "-".to_owned() };
     if pool.sources.values().all(|source| source == first) {
-        return first.label().to_owned();
+        return source_label(first).to_owned();
     }
-    let each = pool.sources.iter().map(|(limit, source)| format!("{limit}: {}", source.label()));
+    let each = pool.sources.iter().map(|(limit, source)| format!("{limit}: {}", source_label(source)));
     each.collect::<Vec<_>>().join("; ")
 }
 
 /// Formats the total token limit, and any separate input and output token limits.
-fn tokens(limits: &PoolChange) -> String {
+fn tokens(limits: &ModelLimitValues) -> String {
     let all = rate(limits.tokens_per_sec, limits.tokens_per_min);
     let apart = [(limits.input_tokens_per_min, "input"), (limits.output_tokens_per_min, "output")];
     let apart = apart.into_iter().filter_map(|(per_min, name)| Some(format!("{}/min {name}", format::count(per_min?))));
@@ -240,21 +271,21 @@ fn tokens(limits: &PoolChange) -> String {
 }
 
 /// Formats the limits that the pool's provider reports.
-fn provider(pool: &PoolView) -> String {
+fn provider(pool: &ModelLimits) -> String {
     let rests =
         pool.provider_rests_ms.map(|rest| format!("paused for {}", format::duration(rest.saturating_mul(1_000))));
-    let allows = pool.provider.map(|limits| {
+    let allows = pool.provider.as_ref().map(|limits| {
         let requests = rate(limits.rps, limits.rpm);
         let requests = (requests != "-").then(|| format!("{requests} requests"));
-        let tokens = Some(tokens(&limits)).filter(|tokens| tokens != "-").map(|tokens| format!("{tokens} tokens"));
+        let tokens = Some(tokens(limits)).filter(|tokens| tokens != "-").map(|tokens| format!("{tokens} tokens"));
         requests.into_iter().chain(tokens).collect::<Vec<_>>().join(", ")
     });
-    let said: Vec<String> = rests.into_iter().chain(allows).filter(|said| !said.is_empty()).collect();
-    if said.is_empty() { "-".to_owned() } else { said.join("; ") }
+    let parts: Vec<String> = rests.into_iter().chain(allows).filter(|part| !part.is_empty()).collect();
+    if parts.is_empty() { "-".to_owned() } else { parts.join("; ") }
 }
 
 /// Lists the limits that schedules affect. The API keeps the released term "time rule".
-fn scheduled_limits(pool: &PoolView) -> String {
+fn scheduled_limits(pool: &ModelLimits) -> String {
     let set_by =
         pool.set_by.iter().map(|(limit, from)| format!("{limit}: {}", from.replacen("time rule", "schedule", 1)));
     let set_by = set_by.collect::<Vec<_>>().join("; ");
@@ -281,8 +312,8 @@ mod tests {
     #[test]
     fn a_pool_is_formatted_as_one_line() {
         let limits =
-            PoolChange { tokens_per_sec: Some(1_000), rpm: Some(60), concurrent: Some(8), ..Default::default() };
-        let pool = PoolView { model: "gpt-4".into(), limits, ..Default::default() };
+            ModelLimitValues { tokens_per_sec: Some(1_000), rpm: Some(60), concurrent: Some(8), ..Default::default() };
+        let pool = ModelLimits { model: "gpt-4".into(), limits, ..Default::default() };
         let shown = show(&[pool]);
         let cells: Vec<_> = shown.lines().nth(1).unwrap().split_whitespace().collect();
         assert_eq!(cells, ["gpt-4", "1,000/s", "-", "60/min", "-", "8", "-", "0", "0", "-", "-", "-", "-"]);
@@ -290,13 +321,13 @@ mod tests {
 
     #[test]
     fn provider_reported_limits_are_shown_with_the_pool() {
-        let provider = PoolChange {
+        let provider = ModelLimitValues {
             rpm: Some(50),
             input_tokens_per_min: Some(30_000),
             output_tokens_per_min: Some(8_000),
             ..Default::default()
         };
-        let pool = PoolView { provider: Some(provider), provider_rests_ms: Some(1_500), ..Default::default() };
+        let pool = ModelLimits { provider: Some(provider), provider_rests_ms: Some(1_500), ..Default::default() };
         assert_eq!(
             super::provider(&pool),
             "paused for 1.5 s; 50/min requests, 30,000/min input, 8,000/min output tokens"

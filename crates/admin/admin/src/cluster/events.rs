@@ -3,9 +3,10 @@
 use crate::cluster::op_display::humanize;
 use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
-use crate::limits::pool_view::{PoolUsage, PoolView};
+use crate::limits::pool_view::PoolChange;
 use crate::targets::circuits;
 use crate::targets::circuits::CircuitView;
+use admin_api::limits::pools::{ModelLimitUsage, ModelLimits};
 use base::clock;
 use ledger::model::{NodeId, Scope};
 use ledger::state::{NodeStatus, QuotaView, State};
@@ -62,7 +63,7 @@ pub struct PastLedgerView {
     /// This node's estimate of the time at that index.
     pub time: String,
     /// The pools, with their limits and usage.
-    pub pools: Vec<PoolView>,
+    pub pools: Vec<ModelLimits>,
     /// The nodes and their status in the ledger.
     pub nodes: Vec<PastNodeView>,
     /// The quotas that had any usage.
@@ -234,16 +235,15 @@ fn to_admin_error(error: HistoryError) -> AdminError {
     }
 }
 
-fn pool(pool: &ledger::state::PoolView) -> PoolView {
-    let usage = PoolUsage {
+fn pool(pool: &ledger::state::PoolView) -> ModelLimits {
+    let usage = ModelLimitUsage {
         tokens_level: pool.tokens.map(|bucket| bucket.level),
         requests_level: pool.requests.map(|bucket| bucket.level),
         in_flight: pool.permits_out,
         waiting: 0,
     };
-    let mut view = PoolView { version: pool.version, usage, ..PoolView::from_limits(&pool.name, &pool.limits, None) };
-    view.limits.degraded_mode = pool.mode;
-    view
+    let limits = PoolChange::from_limits(&pool.limits, pool.mode).into();
+    ModelLimits { model: pool.name.to_string(), version: pool.version, limits, usage, ..ModelLimits::default() }
 }
 
 fn node(state: &State, id: NodeId) -> PastNodeView {

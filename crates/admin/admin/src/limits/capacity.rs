@@ -4,11 +4,12 @@ use crate::error::AdminError;
 use crate::limits::cluster_usage::{ClusterUsage, pool_use};
 use crate::limits::declared_limits::SeedTable;
 use crate::limits::model_limits::sources;
-use crate::limits::pool_view::{PoolChange, PoolUsage, PoolView};
+use crate::limits::pool_view::PoolChange;
 use crate::limits::quotas::QuotaLedger;
 use crate::limits::revocations::KeyLedger;
 use crate::limits::sessions::SessionLedger;
 use crate::limits::time_rule_views::{base_limits, limit_origins, override_op};
+use admin_api::limits::pools::{ModelLimitUsage, ModelLimitValues, ModelLimits};
 use engine::Circuits;
 use engine::ResponseStoreHandle;
 use engine::admission::start::mode_op;
@@ -119,44 +120,45 @@ impl Capacity {
     }
 
     /// Builds the operator's view of a pool. Capacity that nodes have leased but not spent counts as available.
-    fn pool_view(&self, pool: &LedgerPool, held: HeldCapacity) -> PoolView {
-        let seed = self.seeds.get(&pool.name);
-        let context = seed.as_ref().and_then(|seed| seed.context);
-        let mut view = PoolView { version: pool.version, ..PoolView::from_limits(&pool.name, &pool.limits, context) };
-        view.limits.degraded_mode = Some(pool.mode.unwrap_or_default());
-        view.usage = PoolUsage {
-            tokens_level: pool.tokens.map(|bucket| (bucket.level + held.unspent[0]).min(bucket.limit.burst)),
-            requests_level: pool.requests.map(|bucket| (bucket.level + held.unspent[1]).min(bucket.limit.burst)),
-            in_flight: held.in_use,
-            waiting: self.shared.queued_for_pool(pool.id),
+    fn pool_view(&self, pool: &LedgerPool, held: HeldCapacity) -> ModelLimits {
+        let context = self.seeds.get(&pool.name).and_then(|seed| seed.context);
+        let declared = |limits: &PoolLimits, mode| {
+            ModelLimitValues::from(PoolChange { context, ..PoolChange::from_limits(limits, Some(mode)) })
         };
         let (share, waited_for) = self.leader.with_state(|state| state.share(pool.id, self.node));
         let share = share.filter(|_| waited_for.is_none());
-        view.own_share = share.map(|share| PoolView::from_limits(&pool.name, &share, None).limits);
         let mode = pool.mode.unwrap_or_default();
         let (own, set_by) = self.leader.with_state(|state| {
             let rules = state.time_rules();
             (base_limits(rules, &pool.name, pool.limits), limit_origins(rules, &pool.name, pool.limits))
         });
-        view.sources = sources(&self.seeds, &pool.name, &pool.limits, mode, &set_by);
-        view.set_by = set_by;
-        let differs = self.seeds.file_entry(&pool.name).filter(|seed| seed.limits != own || seed.mode != mode);
-        view.in_file = differs.map(|seed| PoolChange {
-            degraded_mode: Some(seed.mode),
-            ..PoolView::from_limits(&pool.name, &seed.limits, context).limits
-        });
+        let in_file = self.seeds.file_entry(&pool.name).filter(|seed| seed.limits != own || seed.mode != mode);
         let provider = pool.provider;
-        view.provider = (provider.limits != PoolLimits::default()).then(|| {
-            let limits = PoolView::from_limits(&pool.name, &provider.limits, None).limits;
-            PoolChange { burst_tokens: None, burst_requests: None, ..limits }
-        });
         let now = self.leader.stamp();
-        view.provider_rests_ms = provider.rests_until.map(|until| until.0.saturating_sub(now.0).div_ceil(1_000));
-        view
+        ModelLimits {
+            model: pool.name.to_string(),
+            version: pool.version,
+            limits: declared(&pool.limits, mode),
+            usage: ModelLimitUsage {
+                tokens_level: pool.tokens.map(|bucket| (bucket.level + held.unspent[0]).min(bucket.limit.burst)),
+                requests_level: pool.requests.map(|bucket| (bucket.level + held.unspent[1]).min(bucket.limit.burst)),
+                in_flight: held.in_use,
+                waiting: self.shared.queued_for_pool(pool.id),
+            },
+            own_share: share.map(|share| PoolChange::from_limits(&share, None).into()),
+            in_file: in_file.map(|seed| declared(&seed.limits, seed.mode)),
+            provider: (provider.limits != PoolLimits::default()).then(|| {
+                let limits = PoolChange::from_limits(&provider.limits, None);
+                PoolChange { burst_tokens: None, burst_requests: None, ..limits }.into()
+            }),
+            provider_rests_ms: provider.rests_until.map(|until| until.0.saturating_sub(now.0).div_ceil(1_000)),
+            sources: sources(&self.seeds, &pool.name, &pool.limits, mode, &set_by),
+            set_by,
+        }
     }
 
     /// Returns a pool's limits in this node's copy of the ledger, without its usage on other nodes.
-    pub(crate) fn local_pool(&self, name: &str) -> Option<PoolView> {
+    pub(crate) fn local_pool(&self, name: &str) -> Option<ModelLimits> {
         Some(self.pool_view(&self.pool(name)?, HeldCapacity::default()))
     }
 
@@ -166,13 +168,13 @@ impl Capacity {
     }
 
     /// Returns all pools, as up to date as the cluster is at the time of the call.
-    pub(crate) async fn list_pools(&self) -> Result<Vec<PoolView>, AdminError> {
+    pub(crate) async fn list_pools(&self) -> Result<Vec<ModelLimits>, AdminError> {
         self.catch_up().await?;
         Ok(self.list_local_pools().await)
     }
 
     /// Returns all pools in this node's copy of the ledger. The limits may be outdated.
-    pub(crate) async fn list_local_pools(&self) -> Vec<PoolView> {
+    pub(crate) async fn list_local_pools(&self) -> Vec<ModelLimits> {
         self.cluster_use.refresh().await;
         let held = self.cluster_use.total_leases();
         let of = |pool: &LedgerPool| held.get(&pool.id).copied().unwrap_or_default();
@@ -219,7 +221,7 @@ impl Capacity {
         name: String,
         change: PoolChange,
         version: Option<u64>,
-    ) -> Result<PoolView, AdminError> {
+    ) -> Result<ModelLimits, AdminError> {
         if change.context.is_some() {
             return Err(AdminError::invalid(
                 "context",

@@ -13,7 +13,7 @@ pub(crate) use sources::{cluster_entries, sources};
 pub(crate) use tables::{show_active_limits, with_current_limits};
 pub(crate) use writer::LimitWriter;
 
-use crate::limits::pool_view::{PoolChange, PoolView};
+use crate::limits::pool_view::PoolChange;
 use gateway_config::{CapacityModel, Config};
 use ledger::model::{DegradedMode, PoolLimits};
 use serde_json::{Map, Value};
@@ -116,7 +116,7 @@ fn to_change(settings: &Settings) -> PoolChange {
 
 /// Returns the shortest settings that declare these limits. Equal limits give equal settings.
 fn to_settings(limits: &PoolLimits, mode: DegradedMode) -> Settings {
-    let mut change = PoolChange { degraded_mode: Some(mode), ..PoolView::from_limits("", limits, None).limits };
+    let mut change = PoolChange::from_limits(limits, Some(mode));
     let defaults = PoolChange { burst_tokens: None, burst_requests: None, ..change }.apply_to(PoolLimits::default());
     let defaults = defaults.unwrap_or_default();
     change.burst_tokens.take_if(|_| defaults.tokens == limits.tokens);

@@ -1,15 +1,14 @@
-//! The operator's view of a pool, and the changes that operators can make to its limits.
+//! Converts a pool's limits between the ledger's form and the form in which operators see and change them.
 
 use crate::error::AdminError;
-use base::format::count;
+use admin_api::limits::pools::ModelLimitValues;
 use ledger::model::{BucketLimit, DegradedMode, PoolLimits, Rate};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// A change to a pool's limits. An absent field keeps its value. Zero means unlimited, or the default for a burst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct PoolChange {
+pub(crate) struct PoolChange {
     /// The limit on tokens per second. It cannot be combined with `tokens_per_min`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens_per_sec: Option<u64>,
@@ -49,13 +48,67 @@ pub struct PoolChange {
 }
 
 impl PoolChange {
+    /// Returns the change that sets the ledger's `limits`.
+    pub(crate) fn from_limits(limits: &PoolLimits, degraded_mode: Option<DegradedMode>) -> Self {
+        let (tokens_per_sec, tokens_per_min) = split_rate(limits.tokens);
+        let (rps, rpm) = split_rate(limits.requests);
+        Self {
+            tokens_per_sec,
+            tokens_per_min,
+            rps,
+            rpm,
+            concurrent: limits.concurrent,
+            context: None,
+            burst_tokens: limits.tokens.map(|bucket| bucket.burst),
+            burst_requests: limits.requests.map(|bucket| bucket.burst),
+            degraded_mode,
+            input_tokens_per_min: limits.input_tokens.map(per_min),
+            output_tokens_per_min: limits.output_tokens.map(per_min),
+            keep: None,
+        }
+    }
+
+    /// Converts limits from their API form.
+    ///
+    /// # Errors
+    /// Returns [`AdminError::Invalid`] if the degraded mode is unknown.
+    pub(crate) fn parse(values: ModelLimitValues) -> Result<Self, AdminError> {
+        let ModelLimitValues {
+            tokens_per_sec,
+            tokens_per_min,
+            rps,
+            rpm,
+            concurrent,
+            context,
+            burst_tokens,
+            burst_requests,
+            degraded_mode,
+            input_tokens_per_min,
+            output_tokens_per_min,
+        } = values;
+        Ok(Self {
+            tokens_per_sec,
+            tokens_per_min,
+            rps,
+            rpm,
+            concurrent,
+            context,
+            burst_tokens,
+            burst_requests,
+            degraded_mode: degraded_mode.map(parse_mode).transpose()?,
+            input_tokens_per_min,
+            output_tokens_per_min,
+            keep: None,
+        })
+    }
+
     /// Applies this change to the limits `now` and returns the result in the ledger's form.
     ///
     /// Omitted limits keep their values. A new rate gets its default burst, unless a burst is also given.
     ///
     /// # Errors
     /// Returns [`AdminError::Invalid`] if two fields conflict or a burst has no rate.
-    pub fn apply_to(&self, now: PoolLimits) -> Result<PoolLimits, AdminError> {
+    pub(crate) fn apply_to(&self, now: PoolLimits) -> Result<PoolLimits, AdminError> {
         self.check()?;
         let tokens = rate(self.tokens_per_sec, self.tokens_per_min);
         let requests = rate(self.rps, self.rpm);
@@ -76,7 +129,7 @@ impl PoolChange {
     ///
     /// # Errors
     /// Returns [`AdminError::Invalid`] with the name of one field if two fields conflict.
-    pub fn check(&self) -> Result<(), AdminError> {
+    pub(crate) fn check(&self) -> Result<(), AdminError> {
         for (first, second, field, other) in [
             (self.tokens_per_sec, self.tokens_per_min, "tokens_per_min", "tokens_per_sec"),
             (self.rps, self.rpm, "rpm", "rps"),
@@ -131,129 +184,32 @@ fn bucket(
     }
 }
 
-/// A pool with its limits and usage.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct PoolView {
-    /// The pool's label.
-    pub model: String,
-    /// The version, which changes whenever the limits are set.
-    pub version: u64,
-    /// The pool's limits, with rates in the unit in which they were set.
-    pub limits: PoolChange,
-    /// The pool's current usage.
-    pub usage: PoolUsage,
-    /// The share of the pool that the responding node owns, with or without a majority. Rates are in units per minute.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub own_share: Option<PoolChange>,
-    /// The values in the configuration file, if they differ from the pool's limits.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub in_file: Option<PoolChange>,
-    /// The limits that the provider has reported. They apply where they are lower than the pool's limits.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub provider: Option<PoolChange>,
-    /// The remaining backoff time after the provider rejected a request.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub provider_rests_ms: Option<u64>,
-    /// The origin of each limit that a schedule affects: `tokens`, `requests` or `concurrent`.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub set_by: BTreeMap<String, String>,
-    /// The source of each limit: `tokens`, `requests`, `concurrent`, `input_tokens`, `output_tokens` and `degraded_mode`.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub sources: BTreeMap<String, LimitSource>,
-}
-
-/// The source of a limit that is in effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LimitSource {
-    /// The configuration file of the responding node.
-    File,
-    /// The settings of an added model.
-    Model,
-    /// A later change by `pool set`, the console or another node's file.
-    Override,
-    /// An active time rule.
-    TimeRule,
-}
-
-impl LimitSource {
-    /// Returns the label that the CLI shows.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::File => "config file",
-            Self::Model => "model settings",
-            Self::Override => "override",
-            Self::TimeRule => "schedule",
+impl From<PoolChange> for ModelLimitValues {
+    fn from(change: PoolChange) -> Self {
+        let mode_name = |mode| match mode {
+            DegradedMode::FailClosed => "fail_closed",
+            DegradedMode::FairShare => "fair_share",
+            DegradedMode::FailOpen => "fail_open",
+        };
+        Self {
+            tokens_per_sec: change.tokens_per_sec,
+            tokens_per_min: change.tokens_per_min,
+            rps: change.rps,
+            rpm: change.rpm,
+            concurrent: change.concurrent,
+            context: change.context,
+            burst_tokens: change.burst_tokens,
+            burst_requests: change.burst_requests,
+            degraded_mode: change.degraded_mode.map(|mode| mode_name(mode).to_owned()),
+            input_tokens_per_min: change.input_tokens_per_min,
+            output_tokens_per_min: change.output_tokens_per_min,
         }
     }
 }
 
-/// The current usage of a pool. A bucket level is absent if the rate is unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PoolUsage {
-    /// The number of tokens left in the bucket.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tokens_level: Option<u64>,
-    /// The number of requests left in the bucket.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub requests_level: Option<u64>,
-    /// The number of requests in flight.
-    pub in_flight: u64,
-    /// The number of queued requests.
-    pub waiting: u64,
-}
-
-impl PoolView {
-    /// Returns the name, the value and the source of each limit that is set or was removed.
-    pub fn describe_limits(&self) -> Vec<[String; 3]> {
-        let limits = &self.limits;
-        let rate = |per_sec: Option<u64>, per_min: Option<u64>, burst: Option<u64>| {
-            let per_min = || per_min.map(|units| format!("{}/min", count(units)));
-            let rate = per_sec.map(|units| format!("{}/s", count(units))).or_else(per_min)?;
-            Some(burst.map_or_else(|| rate.clone(), |burst| format!("{rate}, burst {}", count(burst))))
-        };
-        let mode = serde_json::json!(limits.degraded_mode).as_str().map(str::to_owned);
-        let all = [
-            ("requests", "Requests", rate(limits.rps, limits.rpm, limits.burst_requests)),
-            ("tokens", "Tokens", rate(limits.tokens_per_sec, limits.tokens_per_min, limits.burst_tokens)),
-            ("input_tokens", "Input tokens", rate(None, limits.input_tokens_per_min, None)),
-            ("output_tokens", "Output tokens", rate(None, limits.output_tokens_per_min, None)),
-            ("concurrent", "Concurrent requests", limits.concurrent.map(count)),
-            ("degraded_mode", "Degraded mode", mode),
-        ];
-        let rows = all.into_iter().filter_map(|(limit, name, value)| {
-            let source = match (*self.sources.get(limit)?, self.set_by.get(limit)) {
-                (LimitSource::TimeRule, Some(rule)) => rule.replacen("time rule", "schedule", 1),
-                (LimitSource::Override, _) => {
-                    "override (`model limits update`, the console or another node's file)".to_owned()
-                }
-                (source, _) => source.label().to_owned(),
-            };
-            Some([name.to_owned(), value.unwrap_or_else(|| "unlimited".to_owned()), source])
-        });
-        rows.collect()
-    }
-
-    /// Builds a view of the ledger's `limits`, without usage or values from the configuration file.
-    pub fn from_limits(model: &str, limits: &PoolLimits, context: Option<u64>) -> Self {
-        let (tokens_per_sec, tokens_per_min) = split_rate(limits.tokens);
-        let (rps, rpm) = split_rate(limits.requests);
-        let limits = PoolChange {
-            tokens_per_sec,
-            tokens_per_min,
-            rps,
-            rpm,
-            concurrent: limits.concurrent,
-            context,
-            burst_tokens: limits.tokens.map(|bucket| bucket.burst),
-            burst_requests: limits.requests.map(|bucket| bucket.burst),
-            degraded_mode: None,
-            input_tokens_per_min: limits.input_tokens.map(per_min),
-            output_tokens_per_min: limits.output_tokens.map(per_min),
-            keep: None,
-        };
-        Self { model: model.to_owned(), limits, ..Self::default() }
-    }
+fn parse_mode(name: String) -> Result<DegradedMode, AdminError> {
+    serde_json::from_value(name.into())
+        .map_err(|_| AdminError::invalid("degraded_mode", "must be `fail_closed`, `fair_share` or `fail_open`"))
 }
 
 /// Returns a rate as either per second or per minute. The ledger stores the fraction, so the original unit is
@@ -318,10 +274,11 @@ mod tests {
             burst_tokens: Some(5),
             burst_requests: Some(3),
             concurrent: Some(4),
-            context: Some(9),
+            degraded_mode: Some(DegradedMode::FairShare),
             ..Default::default()
         };
-        let view = PoolView::from_limits("m", &change.apply_to(PoolLimits::default()).unwrap(), Some(9));
-        assert_eq!((view.model.as_str(), view.limits), ("m", change));
+        let limits = change.apply_to(PoolLimits::default()).unwrap();
+        let view = ModelLimitValues::from(PoolChange::from_limits(&limits, change.degraded_mode));
+        assert_eq!(PoolChange::parse(view).unwrap(), change);
     }
 }

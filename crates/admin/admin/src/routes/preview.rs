@@ -51,8 +51,13 @@ pub(super) async fn preview(
     let team = who.team()?;
     let mut changes =
         Changes { admin: &admin, who: &who, today: &today, scenario: Scenario::default(), left_out: Vec::new() };
-    for change in asked {
-        changes.add(change).await?;
+    for mut change in asked {
+        let mut text = |field| change.text(field)?.ok_or_else(|| AdminError::invalid(field, "is required"));
+        let method = text("method")?;
+        let path = text("path")?;
+        let body = change.table("body")?.unwrap_or_default();
+        change.finish()?;
+        changes.add(&method, &path, body).await?;
     }
     let scenarios = [Scenario::default(), changes.scenario];
     let left_out = changes.left_out;

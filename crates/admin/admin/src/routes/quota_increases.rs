@@ -1,21 +1,20 @@
 //! `/api/v1/admin/quotas/{scope}/extra`: temporary quota increases that expire automatically.
 
 use super::Admin;
-use super::fields::{Fields, PathName as Path};
+use super::fields::PathName as Path;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::period::parse_bound;
 use super::principal::AdminPrincipal;
-use super::quotas::{find, tenant_json};
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use super::quotas::{find, scope_quotas};
+use crate::error::AdminError;
+use admin_api::limits::quotas::{IncreaseQuotaRequest, QuotaIncrease, QuotaIncreaseList, ScopeQuotas};
+use axum::extract::State;
 use base::clock::wall_us;
 use gateway_config::calendar::Calendar;
-use http::StatusCode;
 use jiff::civil::Weekday;
 use jiff::{Timestamp, ToSpan};
 use ledger::model::QuotaKind;
-use serde_json::json as value;
-use store::format::{rfc3339 as moment_of, scope};
+use store::format::{rfc3339, scope};
 use store::identity::{Limits, parse_quota, quota_name};
 
 /// The maximum duration of an increase: one year. A longer increase would not be an exception.
@@ -25,14 +24,9 @@ pub(super) async fn grant(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     Path(scope): Path,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let quota = fields.text("quota")?;
-    let amount = fields.limit("amount")?;
-    let until = fields.text("until")?;
-    let on_top = fields.flag("on_top")?;
-    fields.finish()?;
+    mut input: BodyInput<IncreaseQuotaRequest>,
+) -> Outcome<ScopeQuotas> {
+    let IncreaseQuotaRequest { quota, amount, until, on_top } = input.body().await?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
     let amount = amount.ok_or_else(|| {
         AdminError::invalid("amount", "Specify how much to add to the quota, or 0 to end a temporary increase.")
@@ -60,18 +54,20 @@ pub(super) async fn grant(
     let (amount, ends_at) =
         before.map_or((amount, ends_at), |extra| (amount + extra.amount, ends_at.max(extra.ends_at)));
     admin.identity.grant_increase(tenant.scope, quota, amount, ends_at, &who.actor).await?;
-    Ok(json(StatusCode::OK, &tenant_json(&admin, &find(&admin, &scope, None).await?).await))
+    Ok(Reply::ok(&scope_quotas(&admin, &find(&admin, &scope, None).await?).await))
 }
 
 /// Lists all temporary quota increases.
-pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let all = admin.identity.all_quota_increases().await?;
-    let shown = all.iter().map(|extra| {
-        value!({
-            "scope": scope(extra.scope), "quota": quota_name(extra.quota), "amount": extra.amount, "limit": extra.raised_to, "until": moment_of(extra.ends_at),
-        })
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<QuotaIncreaseList> {
+    let increases = admin.identity.all_quota_increases().await?;
+    let extras = increases.iter().map(|increase| QuotaIncrease {
+        scope: scope(increase.scope),
+        quota: quota_name(increase.quota).to_owned(),
+        amount: increase.amount,
+        limit: increase.raised_to,
+        until: rfc3339(increase.ends_at),
     });
-    Ok(json(StatusCode::OK, &value!({ "extras": shown.collect::<Vec<_>>() })))
+    Ok(Reply::ok(&QuotaIncreaseList { extras: extras.collect() }))
 }
 
 /// Returns the tenant's budget, or an error unless the tenant has exactly one.

@@ -4,18 +4,20 @@
 //! A scope is written as `key:NAME`, `user:NAME` or `team:NAME`. An ID can be used in place of any name.
 
 use super::Admin;
-use super::fields::{Fields, PathName as Path, version};
+use super::fields::{PathName as Path, expected_version};
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use super::{permissions, time_rules, unpriced};
-use crate::error::{AdminError, json};
+use super::{limit_fields, permissions, time_rules, unpriced};
+use crate::error::AdminError;
 use crate::limits::burn_rate::exhausted_in_us;
 use crate::limits::quotas::QuotaUse;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use admin_api::limits::quotas::{
+    AdjustQuotaRequest, ListQuotasQuery, QuotaExtra, QuotaList, QuotaListEntry, QuotaStatus, ScopeQuotas,
+    SetQuotasRequest,
+};
+use axum::extract::State;
 use base::clock::wall_us;
-use http::StatusCode;
 use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
-use serde_json::{Value, json as value};
 use store::format::{self, rfc3339};
 use store::identity::{
     ExternalChange, IdempotentRequest, KeyChange, KeyRef, LIMIT_MAX, Limits, ModelQuotas, OwnerChange, OwnerRef,
@@ -38,11 +40,8 @@ pub(super) struct Tenant {
 
 /// Lists every scope with quota usage in the ledger. With `near`, lists only the scopes that have used at least that
 /// percentage of a quota.
-pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(request.uri())?;
-    let after = fields.text("after")?;
-    let near = fields.unsigned("near", 100)?;
-    fields.finish()?;
+pub(super) async fn list(State(admin): State<Admin>, input: Input<ListQuotasQuery>) -> Outcome<QuotaList> {
+    let ListQuotasQuery { after, near } = input.query()?;
     let after = after.map(|after| {
         let unknown = || AdminError::invalid("after", "must be a scope from the previous page");
         let (kind, id) = after.split_once(':').ok_or_else(unknown)?;
@@ -53,21 +52,31 @@ pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result
     });
     let page = match near {
         None => admin.quotas.list(after.transpose()?, PAGE_SIZE),
-        Some(percent) => near_limits(&admin, after.transpose()?, percent),
+        Some(percent) => near_limits(&admin, after.transpose()?, percent.into()),
     };
     let names = admin.identity.names(&page.iter().map(|(scope, _)| *scope).collect::<Vec<_>>()).await;
     let next = if page.len() == PAGE_SIZE { page.last().map(|(scope, _)| format::scope(*scope)) } else { None };
     let mut scopes = Vec::new();
     for (scope, uses) in &page {
-        let mut quotas: Vec<Value> = uses.iter().map(usage_json).collect();
         if !scope.is_per_model() {
-            scopes.push(value!({ "scope": format::scope(*scope), "name": names.get(scope), "quotas": quotas }));
+            scopes.push(QuotaListEntry {
+                scope: format::scope(*scope),
+                name: names.get(scope).cloned(),
+                quotas: uses.iter().map(quota_status).collect(),
+                model_quotas: None,
+            });
         } else if let Ok(Some(owner)) = admin.identity.model_quota_owner(*scope).await {
-            quotas.iter_mut().for_each(|quota| quota["models"] = owner.models.clone().into());
-            scopes.push(value!({ "scope": format::scope(owner.scope), "name": owner.name, "quotas": [], "model_quotas": quotas }));
+            let statuses =
+                uses.iter().map(|used| QuotaStatus { models: Some(owner.models.clone()), ..quota_status(used) });
+            scopes.push(QuotaListEntry {
+                scope: format::scope(owner.scope),
+                model_quotas: Some(statuses.collect()),
+                name: Some(owner.name),
+                quotas: Vec::new(),
+            });
         }
     }
-    Ok(json(StatusCode::OK, &value!({ "scopes": scopes, "next": next })))
+    Ok(Reply::ok(&QuotaList { scopes, next }))
 }
 
 fn near_limits(admin: &Admin, mut after: Option<Scope>, percent: u64) -> Vec<(Scope, Vec<QuotaUse>)> {
@@ -88,28 +97,37 @@ pub(super) async fn show(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     Path(scope): Path,
-) -> Result<Response, AdminError> {
+    _: Input,
+) -> Outcome<ScopeQuotas> {
     let tenant = find(&admin, &scope, None).await?;
     who.require_view(tenant.team)?;
-    let mut shown = tenant_json(&admin, &tenant).await;
-    unpriced::add_note(&admin, tenant.scope, &mut shown).await;
-    Ok(json(StatusCode::OK, &shown))
+    respond_with_notes(&admin, &tenant, None).await
+}
+
+/// Responds with a tenant's quotas, and adds a note if its budgets cover models that have no price.
+async fn respond_with_notes(admin: &Admin, tenant: &Tenant, mut notes: Option<Vec<String>>) -> Outcome<ScopeQuotas> {
+    let quotas = scope_quotas(admin, tenant).await;
+    // LEGACY
+    let mut unpriced = serde_json::json!({});
+    unpriced::add_note(admin, tenant.scope, &mut unpriced).await;
+    if let Some(note) = unpriced["notes"][0].as_str().map(str::to_owned) {
+        notes.get_or_insert_default().push(note);
+    }
+    Ok(Reply::ok(&ScopeQuotas { notes, ..quotas }))
 }
 
 pub(super) async fn set(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     Path(scope): Path,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_body(body).await?;
+    mut input: BodyInput<SetQuotasRequest>,
+) -> Outcome<ScopeQuotas> {
+    // The body is received first, so that a slow client cannot delay the change after the permission check.
+    let request = input.body().await;
     let tenant = find(&admin, &scope, Some(&who)).await?;
-    let limits = fields.limits()?;
-    let models = fields.texts("models")?;
-    let version = version(&mut fields, &head.headers)?;
-    let keep = fields.flag("keep")?;
-    fields.finish()?;
+    let SetQuotasRequest { limits, models, version, keep } = request?;
+    let limits = limit_fields::parse(&limits)?;
+    let version = expected_version(version, &input.head.headers)?;
     time_rules::check_keep(&who, keep)?;
     if !limits.has_only_quotas() {
         return Err(AdminError::invalid(
@@ -123,10 +141,8 @@ pub(super) async fn set(
             return Err(store::identity::StoreError::Stale { now: tenant.version }.into());
         }
         admin.identity.set_model_quotas(tenant.scope, &models, &limits, &who.actor).await?;
-        let mut shown = tenant_json(&admin, &find(&admin, &scope, None).await?).await;
-        shown["notes"] = models.iter().filter_map(|model| admin.unknown_model(model)).collect();
-        unpriced::add_note(&admin, tenant.scope, &mut shown).await;
-        return Ok(json(StatusCode::OK, &shown));
+        let notes = models.iter().filter_map(|model| admin.unknown_model(model)).collect();
+        return respond_with_notes(&admin, &find(&admin, &scope, None).await?, Some(notes)).await;
     }
     let id = tenant.scope.id;
     match tenant.scope.kind {
@@ -141,9 +157,7 @@ pub(super) async fn set(
         ScopeKind::Session => {}
     }
     time_rules::pin_limits(&admin, tenant.scope, &limits, false, keep, &who).await?;
-    let mut shown = tenant_json(&admin, &find(&admin, &scope, None).await?).await;
-    unpriced::add_note(&admin, tenant.scope, &mut shown).await;
-    Ok(json(StatusCode::OK, &shown))
+    respond_with_notes(&admin, &find(&admin, &scope, None).await?, None).await
 }
 
 /// Increases or decreases a quota's usage in the current window.
@@ -151,16 +165,10 @@ pub(super) async fn adjust(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     Path(scope): Path,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let (mut fields, bytes) = Fields::with_bytes(body).await?;
-    let quota = fields.text("quota")?;
-    let delta = fields.signed("delta")?;
-    fields.finish()?;
-    let quota = quota.ok_or_else(|| AdminError::invalid("quota", "is required"))?;
+    mut input: BodyInput<AdjustQuotaRequest>,
+) -> Outcome<ScopeQuotas> {
+    let (AdjustQuotaRequest { quota, delta }, bytes) = input.body_with_bytes().await?;
     let kind = parse_quota("quota", &quota)?;
-    let delta = delta.ok_or_else(|| AdminError::invalid("delta", "is required"))?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
     if tenant.limits.quota(kind) == 0 {
         return Err(AdminError::invalid(
@@ -169,20 +177,20 @@ pub(super) async fn adjust(
         ));
     }
     let limits = tenant.limits.tenant(tenant.scope, tenant.version);
-    let is_done = match who.idempotency_token(&head.headers, &format!("adjust {scope}"), &bytes)? {
+    let is_done = match who.idempotency_token(&input.head.headers, &format!("adjust {scope}"), &bytes)? {
         None => admin.quotas.adjust(limits, kind, delta, &who.actor.to_string()).await.map(|()| true)?,
         Some(once) => adjust_once(&admin, &who, &once, limits, kind, delta).await?,
     };
     if is_done {
         let action = "quota.adjust".to_owned();
-        let detail = value!({ "quota": quota, "delta": delta });
+        let detail = serde_json::json!({ "quota": quota, "delta": delta });
         let target_name = format::scope(tenant.scope);
         admin
             .identity
             .record_audit(ExternalChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
             .await;
     }
-    Ok(json(StatusCode::OK, &tenant_json(&admin, &tenant).await))
+    Ok(Reply::ok(&scope_quotas(&admin, &tenant).await))
 }
 
 /// Adjusts a quota at most once per idempotency key. Returns `false` if the adjustment was already made.
@@ -251,41 +259,61 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrinc
     Ok(Tenant { scope: Scope { kind, id }, name, limits, model_quotas, version, team })
 }
 
-pub(super) async fn tenant_json(admin: &Admin, tenant: &Tenant) -> Value {
+/// Returns the API form of a tenant's quotas and their usage.
+pub(super) async fn scope_quotas(admin: &Admin, tenant: &Tenant) -> ScopeQuotas {
     // Without the database, it is unknown which part of a limit is a temporary increase.
     let extras = admin.identity.quota_increases(tenant.scope).await.unwrap_or_default();
     let ledger = tenant.limits.tenant(tenant.scope, tenant.version);
     let with_extra = |used: &QuotaUse| {
-        let mut shown = usage_json(used);
-        if let Some(extra) = extras.iter().find(|extra| extra.quota == used.kind && extra.raised_to == used.most) {
-            shown["extra"] = value!({ "amount": extra.amount, "until": rfc3339(extra.ends_at) });
-        }
-        shown
+        let extra = extras.iter().find(|extra| extra.quota == used.kind && extra.raised_to == used.most);
+        let extra = extra.map(|extra| QuotaExtra { amount: extra.amount, until: rfc3339(extra.ends_at) });
+        QuotaStatus { extra, ..quota_status(used) }
     };
-    let quotas: Vec<Value> = quota_usage(admin, &ledger).iter().map(with_extra).collect();
-    value!({
-        "scope": format::scope(tenant.scope), "name": tenant.name, "version": tenant.version, "quotas": quotas,
-        "model_quotas": model_quotas_json(admin, &ledger, &tenant.model_quotas),
-    })
+    ScopeQuotas {
+        scope: format::scope(tenant.scope),
+        name: tenant.name.clone(),
+        version: tenant.version,
+        quotas: quota_usage(admin, &ledger).iter().map(with_extra).collect(),
+        model_quotas: model_quota_statuses(admin, &ledger, &tenant.model_quotas),
+        notes: None,
+    }
 }
 
 /// Returns the usage of a tenant's per-model quotas.
-pub(super) fn model_quotas_json(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<Value> {
-    let uses = groups
-        .iter()
-        .flat_map(|group| quota_usage(admin, &group.tenant(owner)).into_iter().map(move |used| (used, group)));
-    uses.map(|(used, group)| group_usage_json(&used, Some(group))).collect()
+pub(super) fn model_quota_statuses(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<QuotaStatus> {
+    let statuses = groups.iter().flat_map(|group| {
+        let uses = quota_usage(admin, &group.tenant(owner)).into_iter();
+        uses.map(|used| QuotaStatus { models: Some(group.models.clone()), ..quota_status(&used) })
+    });
+    statuses.collect()
 }
 
 /// Returns the tenant's quota with the highest utilization.
-pub(super) fn most_used_quota(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Option<Value> {
-    let own = quota_usage(admin, owner).into_iter().map(|used| (used, None));
-    let of_models = groups
-        .iter()
-        .flat_map(|group| quota_usage(admin, &group.tenant(owner)).into_iter().map(move |used| (used, Some(group))));
-    let part =
-        |used: &QuotaUse| (u128::from(used.used) + u128::from(used.pending)) * 1_000_000 / u128::from(used.most.max(1));
-    own.chain(of_models).max_by_key(|(used, _)| part(used)).map(|(used, group)| group_usage_json(&used, group))
+pub(super) fn fullest_quota(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Option<QuotaStatus> {
+    let utilization = |status: &QuotaStatus| {
+        (u128::from(status.used) + u128::from(status.pending)) * 1_000_000 / u128::from(status.limit.max(1))
+    };
+    let own = quota_usage(admin, owner);
+    own.iter().map(quota_status).chain(model_quota_statuses(admin, owner, groups)).max_by_key(utilization)
+}
+
+// LEGACY: use `model_quota_statuses`.
+pub(super) fn model_quotas_json(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<serde_json::Value> {
+    model_quota_statuses(admin, owner, groups).iter().map(|status| serde_json::json!(status)).collect()
+}
+
+// LEGACY: use `fullest_quota`.
+pub(super) fn most_used_quota(
+    admin: &Admin,
+    owner: &TenantLimits,
+    groups: &[ModelQuotas],
+) -> Option<serde_json::Value> {
+    fullest_quota(admin, owner, groups).map(|status| serde_json::json!(status))
+}
+
+// LEGACY: use `quota_status`.
+pub(super) fn usage_json(used: &QuotaUse) -> serde_json::Value {
+    serde_json::json!(quota_status(used))
 }
 
 /// Returns the usage of a tenant's quotas. A quota that the ledger does not track is unused. The limits come from
@@ -303,23 +331,24 @@ fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
     uses.collect()
 }
 
-fn group_usage_json(used: &QuotaUse, group: Option<&ModelQuotas>) -> Value {
-    let mut shown = usage_json(used);
-    if let Some(group) = group {
-        shown["models"] = group.models.clone().into();
-    }
-    shown
-}
-
-pub(super) fn usage_json(used: &QuotaUse) -> Value {
+/// Returns the API form of a quota's usage.
+pub(super) fn quota_status(used: &QuotaUse) -> QuotaStatus {
     let now = wall_us();
-    let taken = used.used.saturating_add(used.pending);
-    value!({
-        "quota": quota_name(used.kind), "limit": used.most, "soft": used.soft, "used": used.used,
-        "pending": used.pending, "left": used.most.saturating_sub(taken).min(LIMIT_MAX), "window": used.window,
-        "used_before": used.used_before, "resets_at": used.resets_in_us.map(|wait| rfc3339(now.saturating_add(wait))),
-        "spent_at_this_pace": exhausted_in_us(used, now).map(|wait| rfc3339(now.saturating_add(wait))),
-    })
+    let time_after = |wait_us: u64| rfc3339(now.saturating_add(wait_us));
+    QuotaStatus {
+        quota: quota_name(used.kind).to_owned(),
+        limit: used.most,
+        soft: used.soft,
+        used: used.used,
+        pending: used.pending,
+        left: used.most.saturating_sub(used.used.saturating_add(used.pending)).min(LIMIT_MAX),
+        window: used.window,
+        used_before: used.used_before,
+        resets_at: used.resets_in_us.map(time_after),
+        spent_at_this_pace: exhausted_in_us(used, now).map(time_after),
+        models: None,
+        extra: None,
+    }
 }
 
 fn parse_scope_kind(name: &str) -> Option<ScopeKind> {

@@ -1,7 +1,7 @@
 //! Lists what an exported configuration omits, and reports omitted API keys when the file is applied to another cluster.
 
 use crate::client::Call;
-use admin::PoolView;
+use admin_api::limits::pools::ModelLimits;
 use serde_json::{Map, Value, json};
 
 /// The settings that `config export` does not write.
@@ -34,9 +34,9 @@ pub(super) fn comments(config: &Value) -> String {
 
 /// Returns each limit in effect with its source, including those of models that the export omits.
 pub(super) fn limits_in_effect(pools: &Value) -> Value {
-    let pools: Vec<PoolView> = serde_json::from_value(pools["pools"].clone()).unwrap_or_default();
+    let pools: Vec<ModelLimits> = serde_json::from_value(pools["pools"].clone()).unwrap_or_default();
     let limits = pools.iter().flat_map(|pool| {
-        let described = pool.describe_limits().into_iter();
+        let described = crate::pool::describe_limits(pool).into_iter();
         described.map(
             |[limit, value, source]| json!({ "model": pool.model, "limit": limit, "value": value, "source": source }),
         )

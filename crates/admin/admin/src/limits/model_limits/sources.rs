@@ -2,7 +2,6 @@
 
 use super::{DEGRADED_MODE, LIMITS, Limit, specified_keys, to_settings};
 use crate::limits::declared_limits::{ClusterEntry, SeedTable};
-use crate::limits::pool_view::LimitSource;
 use engine::admission::PoolSeed;
 use engine::admission::start::seeds;
 use engine::routing::ServedConfig;
@@ -29,7 +28,7 @@ pub(crate) fn sources(
     limits: &PoolLimits,
     mode: DegradedMode,
     set_by: &BTreeMap<String, String>,
-) -> BTreeMap<String, LimitSource> {
+) -> BTreeMap<String, String> {
     let settings = |seed: PoolSeed| to_settings(&seed.limits, seed.mode);
     let defaults = to_settings(&PoolLimits::default(), DegradedMode::default());
     let in_effect = to_settings(limits, mode);
@@ -38,20 +37,20 @@ pub(crate) fn sources(
     let entry = seeds.cluster_entry(pool);
     let source = |limit: Limit| {
         if set_by.get(limit.name).is_some_and(|by| by.starts_with("time rule")) {
-            return Some(LimitSource::TimeRule);
+            return Some("time_rule");
         }
         if limit.differs(&in_effect, &declared) {
             let is_from_file = in_file.as_ref().is_some_and(|in_file| !limit.differs(&in_effect, in_file));
-            return Some(if is_from_file { LimitSource::File } else { LimitSource::Override });
+            return Some(if is_from_file { "file" } else { "override" });
         }
         let is_named = entry.as_ref().is_some_and(|entry| limit.keys().any(|key| entry.keys.contains(key)));
         match (is_named, limit.differs(&in_effect, &defaults)) {
-            (true, _) => Some(LimitSource::Model),
+            (true, _) => Some("model"),
             // A target inherits the degraded mode of its model.
             (false, true) if limit.name == DEGRADED_MODE && in_file.is_none() && pool.contains('@') => None,
-            (false, true) => Some(LimitSource::File),
+            (false, true) => Some("file"),
             (false, false) => None,
         }
     };
-    LIMITS.into_iter().filter_map(|limit| Some((limit.name.to_owned(), source(limit)?))).collect()
+    LIMITS.into_iter().filter_map(|limit| Some((limit.name.to_owned(), source(limit)?.to_owned()))).collect()
 }

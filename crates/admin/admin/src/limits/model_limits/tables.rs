@@ -2,6 +2,7 @@
 
 use super::{DEGRADED_MODE, LIMITS, LimitWriter, Settings, apply_patch, declared_settings, to_settings};
 use crate::limits::pool_view::PoolChange;
+use admin_api::limits::pools::ModelLimitValues;
 use engine::admission::PoolSeed;
 use gateway_config::{AddedModels, Config};
 use ledger::model::PoolLimits;
@@ -40,12 +41,13 @@ pub(super) fn with_limits(
 pub(crate) fn show_active_limits(
     model: &str,
     table: &mut Map<String, Value>,
-    find: impl Fn(&str) -> Option<(PoolSeed, PoolChange)>,
+    find: impl Fn(&str) -> Option<(PoolSeed, ModelLimitValues)>,
 ) {
     visit_tables(model, table, |pool, table| {
-        let Some((seed, shown)) = find(pool) else { return };
-        let Ok(limits) = shown.apply_to(PoolLimits::default()) else { return };
-        let in_effect = to_settings(&limits, shown.degraded_mode.unwrap_or_default());
+        let Some((seed, values)) = find(pool) else { return };
+        let Ok(active) = PoolChange::parse(values) else { return };
+        let Ok(limits) = active.apply_to(PoolLimits::default()) else { return };
+        let in_effect = to_settings(&limits, active.degraded_mode.unwrap_or_default());
         replace(table, &to_settings(&seed.limits, seed.mode), &in_effect, pool == model, None);
     });
 }

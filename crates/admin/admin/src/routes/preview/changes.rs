@@ -7,12 +7,45 @@ use crate::limits::time_rule_views::changed_kinds;
 use crate::reports::replays::{CurrentLimits, Scenario};
 use crate::routes::fields::Fields;
 use crate::routes::principal::AdminPrincipal;
-use crate::routes::{Admin, keys, pools, quotas, time_rules};
+use crate::routes::validation::{RequestType, parse, request_schema};
+use crate::routes::{Admin, limit_fields, pools, quotas, time_rules};
+use admin_api::limits::pools::UpdateModelLimitsRequest;
+use admin_api::limits::quotas::SetQuotasRequest;
+use admin_api::{JsonObject, LimitsUpdate};
 use ledger::model::{PoolLimits, TimedKind, TimedSubject};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas, Tier};
 
 const UNSUPPORTED_MESSAGE: &str = "You can only preview changes to the limits of models, keys, users, teams, quotas, profiles and \
     schedules.";
+
+/// The version that a change expects. A preview ignores it.
+#[derive(Deserialize, JsonSchema)]
+struct VersionField {
+    #[serde(rename = "version")]
+    #[schemars(range(max = u64::MAX))]
+    _version: Option<u64>,
+}
+
+/// The fields of a key, user or team update that a replay can simulate.
+#[derive(Deserialize, JsonSchema)]
+struct LimitFields {
+    #[serde(flatten)]
+    limits: LimitsUpdate,
+    #[serde(default)]
+    keep: bool,
+}
+
+/// The additional fields of a key update that a replay can simulate.
+#[derive(Deserialize, JsonSchema)]
+struct PriorityFields {
+    tier: Option<String>,
+    #[schemars(range(max = 9))]
+    priority: Option<u8>,
+    #[schemars(range(max = 9))]
+    priority_ceiling: Option<u8>,
+}
 
 /// A scenario under construction.
 pub(super) struct Changes<'a> {
@@ -25,20 +58,15 @@ pub(super) struct Changes<'a> {
 }
 
 impl Changes<'_> {
-    /// Adds one change, which consists of a `method`, a `path` relative to the admin API, and a `body`.
-    pub(super) async fn add(&mut self, mut change: Fields) -> Result<(), AdminError> {
-        let mut text = |field| change.text(field)?.ok_or_else(|| AdminError::invalid(field, "is required"));
-        let method = text("method")?.to_lowercase();
-        let path = text("path")?;
-        let mut body = Fields::from_object(change.table("body")?.unwrap_or_default());
-        change.finish()?;
-        body.unsigned("version", u64::MAX)?;
+    /// Adds one change. `path` is relative to the admin API.
+    pub(super) async fn add(&mut self, method: &str, path: &str, mut body: JsonObject) -> Result<(), AdminError> {
+        take_fields::<VersionField>(&mut body)?;
         let (list, name) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
         if self.who.team()?.is_some() && !["keys", "users", "teams", "quotas"].contains(&list) {
             return Err(AdminError::Forbidden("A team lead can only preview changes to their own team.".to_owned()));
         }
-        match (method.as_str(), list) {
+        match (method.to_lowercase().as_str(), list) {
             ("put", "pools") => self.pool(&name, Some(body)),
             ("delete", "pools") => self.pool(&name, None),
             ("patch", "keys" | "users" | "teams") => {
@@ -46,13 +74,14 @@ impl Changes<'_> {
             }
             ("put", "quotas") => self.tenant(&name, body, true).await,
             ("put", "profiles") => {
-                let limits = body.limits()?;
+                let limits = limit_fields::parse(&parse(body)?)?;
                 self.scenario.profiles.insert(name.into_owned(), limits);
                 self.ignore_session_limits(&limits);
-                body.finish()
+                Ok(())
             }
             ("put", "time-rules") => {
-                let rule = self.admin.time_rules.preview_edit(&name, time_rules::edit(body)?).await?;
+                let rule =
+                    self.admin.time_rules.preview_edit(&name, time_rules::edit(Fields::from_object(body))?).await?;
                 self.scenario.rules.insert(rule.name.clone(), Some(rule));
                 Ok(())
             }
@@ -65,26 +94,28 @@ impl Changes<'_> {
         }
     }
 
-    fn pool(&mut self, label: &str, body: Option<Fields>) -> Result<(), AdminError> {
+    fn pool(&mut self, label: &str, body: Option<JsonObject>) -> Result<(), AdminError> {
         let seeds = self.admin.capacity.seeds.all();
         if !seeds.contains_key(label) {
             let nearest = gateway_config::nearest(label, seeds.keys().map(|name| &**name)).map(str::to_owned);
             return Err(AdminError::UnknownPool { name: label.to_owned(), nearest });
         }
         let mut limits = PoolLimits::default();
-        if let Some(change) = body.map(pools::read).transpose()? {
+        if let Some(body) = body {
+            let UpdateModelLimitsRequest { limits: values, version: _, keep } = parse(body)?;
+            let change = pools::parse_change(values, keep)?;
             limits = change.apply_to(self.today.own_limits(&self.scenario, label).unwrap_or_default())?;
             let others = [("context", change.context.is_some()), ("degraded_mode", change.degraded_mode.is_some())];
             self.left_out.extend(others.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()));
-            self.pin_limits(change.keep == Some(true), &TimedSubject::Pool(label.into()), changed_kinds(&change));
+            self.pin_limits(keep, &TimedSubject::Pool(label.into()), changed_kinds(&change));
         }
         self.scenario.pools.insert(label.into(), limits);
         Ok(())
     }
 
-    /// Adds a change to `key:NAME`, `user:NAME` or `team:NAME`. If `is_of_quotas` is set, the `models` field selects a
+    /// Adds a change to `key:NAME`, `user:NAME` or `team:NAME`. If `is_quota_change` is set, the `models` field selects a
     /// per-model quota. Otherwise, it lists the models that a key can use.
-    async fn tenant(&mut self, named: &str, mut body: Fields, is_of_quotas: bool) -> Result<(), AdminError> {
+    async fn tenant(&mut self, named: &str, mut body: JsonObject, is_quota_change: bool) -> Result<(), AdminError> {
         let found = quotas::find(self.admin, named, None).await?;
         self.who.require_view(found.team)?;
         let mut tenant = match self.scenario.tenants.remove(&found.scope) {
@@ -94,9 +125,14 @@ impl Changes<'_> {
                 Tenant::clone(&*today.ok_or_else(|| AdminError::Unknown(format!("\"{named}\" was not found.")))?)
             }
         };
-        let change = body.limits()?;
-        let is_kept = body.flag("keep")?;
-        let mut models = if is_of_quotas { body.texts("models")? } else { Vec::new() };
+        let (update, keep, mut models) = if is_quota_change {
+            let SetQuotasRequest { limits, models, version: _, keep } = take_fields(&mut body)?;
+            (limits, keep, models)
+        } else {
+            let LimitFields { limits, keep } = take_fields(&mut body)?;
+            (limits, keep, Vec::new())
+        };
+        let change = limit_fields::parse(&update)?;
         models.sort_unstable();
         let limits = match tenant.groups.iter().position(|(group, _)| group.models == models) {
             _ if models.is_empty() => &mut tenant.limits,
@@ -112,18 +148,16 @@ impl Changes<'_> {
         limits.check()?;
         let mut kinds: Vec<TimedKind> = change.timed_kinds().into_iter().collect();
         if let Some(key) = &mut tenant.priority {
-            let tier = keys::tier(&mut body)?;
-            let own = keys::priority(&mut body, "priority")?;
-            let own = own.or(tier.map(Tier::priority)).map(|priority| priority.0);
+            let PriorityFields { tier, priority, priority_ceiling } = take_fields(&mut body)?;
+            let tier = tier.as_deref().map(parse_tier).transpose()?;
+            let own = priority.or(tier.map(|tier| tier.priority().0));
             kinds.extend(own.map(|_| TimedKind::Priority));
             (key.own, key.tier) = (own.unwrap_or(key.own), tier.unwrap_or(key.tier));
-            key.ceiling =
-                keys::priority(&mut body, "priority_ceiling")?.map_or(key.ceiling.min(key.own), |ceiling| ceiling.0);
+            key.ceiling = priority_ceiling.unwrap_or(key.ceiling.min(key.own));
         }
-        self.pin_limits(is_kept, &TimedSubject::Tenant(found.scope), kinds);
+        self.pin_limits(keep, &TimedSubject::Tenant(found.scope), kinds);
         self.ignore_session_limits(&change);
-        self.left_out
-            .extend(body.into_members().into_iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| name));
+        self.left_out.extend(body.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| name));
         self.scenario.tenants.insert(found.scope, tenant);
         Ok(())
     }
@@ -138,4 +172,16 @@ impl Changes<'_> {
         let rows = LIMITS.iter().filter(|row| row.name.starts_with("session") && row.get(&set) > 0);
         self.left_out.extend(rows.map(|row| row.name.to_owned()));
     }
+}
+
+/// Removes the fields of `T` from `body` and parses them.
+fn take_fields<T: RequestType>(body: &mut JsonObject) -> Result<T, AdminError> {
+    let schema = request_schema::<T>();
+    let names = schema["properties"].as_object().into_iter().flat_map(JsonObject::keys);
+    parse(names.filter_map(|name| body.remove_entry(name)).collect())
+}
+
+fn parse_tier(name: &str) -> Result<Tier, AdminError> {
+    let problem = || format!("must be one of {}", Tier::ALL.map(Tier::as_str).join(", "));
+    Tier::parse(name).ok_or_else(|| AdminError::invalid("tier", problem()))
 }

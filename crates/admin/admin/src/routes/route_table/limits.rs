@@ -1,58 +1,23 @@
 //! The routes for model limits, quotas, sessions, schedules, replicas, batches and response caches.
 
-use crate::routes::route::{Kind, Route, route};
+use crate::routes::route::{Kind, Route, route, serve};
 use crate::routes::{batches, caches, pools, quota_increases, quotas, replicas, sessions, time_rules};
-use axum::routing::{delete, get, post, put};
-use ledger::model::QuotaKind;
-use store::identity::quota_name;
+use admin_api::limits as api;
+use axum::routing::{delete, get, put};
 
 pub(super) fn routes() -> Vec<Route> {
-    use Kind::{Flag, Objects, Signed, Text, Texts, Whole};
-    const POOL_FIELDS: [(&str, Kind); 13] = [
-        ("version", Whole),
-        ("tokens_per_sec", Whole),
-        ("tokens_per_min", Whole),
-        ("rps", Whole),
-        ("rpm", Whole),
-        ("concurrent", Whole),
-        ("context", Whole),
-        ("burst_tokens", Whole),
-        ("burst_requests", Whole),
-        ("input_tokens_per_min", Whole),
-        ("output_tokens_per_min", Whole),
-        ("degraded_mode", Text),
-        ("keep", Flag),
-    ];
-    let quotas = QuotaKind::ALL.map(|kind| (quota_name(kind), Whole));
-    let version = ("version", Whole);
-    let keep = ("keep", Flag);
+    use Kind::{Objects, Text, Texts, Whole};
     vec![
-        route("get", "/pools", "List the limits of all models", get(pools::list)).query(&[("stale", Flag)]),
-        route("get", "/pools/{*model}", "Get a model's limits", get(pools::show)).query(&[("stale", Flag)]),
-        route("put", "/pools/{*model}", "Update a model's limits", put(pools::set))
-            .body(&POOL_FIELDS)
-            .audit_as("pool.set"),
-        route("delete", "/pools/{*model}", "Delete a model's limits", delete(pools::remove)).audit_as("pool.remove"),
-        route("get", "/quotas", "List the keys, users and teams that have quota usage", get(quotas::list))
-            .for_finance()
-            .query(&[("after", Text), ("near", Whole)]),
-        route("get", "/quotas/{scope}", "Get the quotas and budgets of a key, user or team", get(quotas::show))
-            .for_lead_and_finance(),
-        route("get", "/extras", "List temporary quota increases", get(quota_increases::list)).for_finance(),
-        route("put", "/quotas/{scope}/extra", "Increase a quota temporarily", put(quota_increases::grant))
-            .for_lead()
-            .body(&[("quota", Text), ("amount", Whole), ("until", Text), ("on_top", Flag)])
-            .self_audited(),
-        route("put", "/quotas/{scope}", "Set quotas and budgets (omitted fields stay unchanged)", put(quotas::set))
-            .for_lead()
-            .body(
-                &[&quotas[..], &[("soft_quotas", Texts), ("time_zone", Text), ("models", Texts), version, keep]]
-                    .concat(),
-            )
-            .self_audited(),
-        route("post", "/quotas/{scope}/adjust", "Adjust the recorded usage of a quota", post(quotas::adjust))
-            .body(&[("quota", Text), ("delta", Signed)])
-            .self_audited(),
+        serve(api::pools::LIST, pools::list),
+        serve(api::pools::GET, pools::show),
+        serve(api::pools::UPDATE, pools::set).audit_as("pool.set"),
+        serve(api::pools::DELETE, pools::remove).audit_as("pool.remove"),
+        serve(api::quotas::LIST, quotas::list).for_finance(),
+        serve(api::quotas::GET, quotas::show).for_lead_and_finance(),
+        serve(api::quotas::LIST_INCREASES, quota_increases::list).for_finance(),
+        serve(api::quotas::INCREASE, quota_increases::grant).for_lead().self_audited(),
+        serve(api::quotas::SET, quotas::set).for_lead().self_audited(),
+        serve(api::quotas::ADJUST, quotas::adjust).self_audited(),
         route("get", "/sessions", "List agent sessions and their usage", get(sessions::list))
             .query(&[("key", Text), ("after", Text)]),
         route("get", "/sessions/{*session}", "Get a session by ID or name", get(sessions::show))
