@@ -1,7 +1,8 @@
 """Prints how nodes behave when one low-priority key floods them with 64 to 10,000 busy connections. See docs/internals/benchmarks.md.
 
 The nodes are pinned to one CPU. wrk, the scripted provider and the probes share another. Each measurement uses new
-processes. The connection counts are measured in turn, several times, so that changes in the machine's speed affect all rows.
+processes. The speed of a shared machine drifts, so each throughput is divided by that of a reference load, which runs on
+the same processes just before and just after the flood.
 """
 
 import argparse
@@ -20,6 +21,8 @@ from nodes import ADMIN_KEY, CHUNK_DELAY_MS, Node, chat, running
 LOADS = {"small": ("900", "plain"), "large": ("100000", "plain"), "stream": ("900", "stream")}
 # wrk opens all connections at once. Throughput and latencies are measured after this period.
 RAMP_SECONDS = 4
+REFERENCE_CONNECTIONS = 64
+REFERENCE_SECONDS = 4
 
 
 @dataclass
@@ -31,6 +34,8 @@ class Row:
     connections: int
     served_per_second: float
     served_per_second_with_ramp: float
+    reference_per_second: float
+    relative_throughput: float
     rejected_per_second: float
     health_max: float
     health_max_in_ramp: float
@@ -44,7 +49,7 @@ class Row:
 
     def missed_aims(self, peak: float) -> list[str]:
         aims = {
-            "throughput": self.served_per_second >= 0.9 * peak,
+            "throughput": self.relative_throughput >= 0.9 * peak,
             "health": self.health_max <= 250,
             "metrics": self.metrics_max <= 250,
             "priority 0": self.urgent_p99 < 100,
@@ -73,12 +78,27 @@ def counters(nodes: list[Node]) -> tuple[float, float, float]:
     return served, sum(node.metric("tokligence_overload_shed_total") for node in nodes), time.monotonic()
 
 
+def reference_throughput(nodes: list[Node], key: str, load: str) -> float:
+    """Returns the successful requests per second of a load that keeps the CPU busy without overloading it."""
+    floods = [flood(node, key, load, REFERENCE_CONNECTIONS // len(nodes), REFERENCE_SECONDS) for node in nodes]
+    return successful_per_second(wait_for_totals(floods))
+
+
+def wait_for_totals(floods: list[subprocess.Popen[str]]) -> list[dict[str, float]]:
+    return [json.loads(process.communicate()[0].splitlines()[-1]) for process in floods]
+
+
+def successful_per_second(totals: list[dict[str, float]]) -> float:
+    return sum((total["responses"] - total["rejected"]) / total["seconds"] for total in totals)
+
+
 def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row:
     node = nodes[0]
     flood_key = node.create_key("flood", 7)
     urgent_key = node.create_key("urgent", 0)
     for each in nodes:
         flood(each, flood_key, load, 16, 1).communicate()
+    reference_before = reference_throughput(nodes, flood_key, load)
     first_term = term(nodes)
     health = probes.gets(node, "/health/live", "", 0.1)
     metrics = probes.gets(node, "/metrics", "", 0.5)
@@ -91,20 +111,23 @@ def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row
     first = counters(nodes)
     time.sleep(max(0, started + seconds - 1 - time.monotonic()))
     served, shed, elapsed = (last - earlier for earlier, last in zip(first, counters(nodes), strict=True))
-    totals = [json.loads(process.communicate()[0].splitlines()[-1]) for process in floods]
+    totals = wait_for_totals(floods)
     recovery = max(probes.seconds_until_normal(each, flood_key) for each in nodes)
     watchers = (health, metrics, admin, urgent, stream)
     for probe in watchers:
         probe.stop()
         if probe.last_error:
             print(f"A probe failed: {probe.last_error}", file=sys.stderr)
+    reference = (reference_before + reference_throughput(nodes, flood_key, load)) / 2
     steady = started + RAMP_SECONDS
     return Row(
         nodes=len(nodes),
         load=load,
         connections=connections,
         served_per_second=served / elapsed,
-        served_per_second_with_ramp=sum((each["responses"] - each["rejected"]) / each["seconds"] for each in totals),
+        served_per_second_with_ramp=successful_per_second(totals),
+        reference_per_second=reference,
+        relative_throughput=served / elapsed / reference,
         rejected_per_second=shed / elapsed,
         health_max=health.milliseconds(1, since=steady),
         health_max_in_ramp=health.milliseconds(1, until=steady),
@@ -114,7 +137,7 @@ def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row
         stream_gap_max=stream.milliseconds(1, since=steady),
         recovery_seconds=recovery,
         elections=term(nodes) - first_term,
-        failures=sum(probe.failures for probe in watchers) + sum(total["broken"] for total in totals),
+        failures=sum(probe.failures for probe in watchers) + sum(int(total["broken"]) for total in totals),
     )
 
 
@@ -123,22 +146,23 @@ def combine(runs: list[Row]) -> Row:
     combined = {}
     for field in fields(Row):
         values = [getattr(run, field.name) for run in runs]
-        combined[field.name] = statistics.median(values) if "per_second" in field.name else max(values)
+        is_rate = "per_second" in field.name or field.name == "relative_throughput"
+        combined[field.name] = statistics.median(values) if is_rate else max(values)
     return replace(runs[0], **combined)
 
 
 def print_table(rows: list[Row], peak: float) -> None:
     print(f"\n{rows[0].nodes} node(s), {rows[0].load} requests. Latencies are in ms.\n")
     print(
-        "| busy connections | successful/s (including the ramp) | of peak | 503/s "
+        "| busy connections | successful/s (including the ramp) | of reference | of peak | 503/s "
         "| slowest `/health/live` (in the ramp) "
         "| slowest `/metrics` | slowest admin call | priority 0 p99 | longest stream gap | recovery | missed aims |"
     )
-    print("|---" * 11 + "|")
+    print("|---" * 12 + "|")
     for row in rows:
         print(
             f"| {row.connections:,} | {row.served_per_second:,.0f} ({row.served_per_second_with_ramp:,.0f}) "
-            f"| {row.served_per_second / peak:.0%} "
+            f"| {row.relative_throughput:.0%} | {row.relative_throughput / peak:.0%} "
             f"| {row.rejected_per_second:,.0f} | {row.health_max:.0f} ({row.health_max_in_ramp:.0f}) "
             f"| {row.metrics_max:.0f} | {row.admin_max:.0f} | {row.urgent_p99:.0f} | {row.stream_gap_max:.0f} "
             f"| {row.recovery_seconds:.1f} s | {', '.join(row.missed_aims(peak))} |"
@@ -169,9 +193,11 @@ def main() -> int:
                 print(f"Measuring {count} node(s), {load} requests, {connections} connections", file=sys.stderr)
                 with running(options.bin.resolve(), count, node_cpu) as nodes:
                     runs[connections].append(measure(nodes, load, connections, options.seconds))
-                print(f"  {runs[connections][-1].served_per_second:,.0f} successful requests/s", file=sys.stderr)
+                run = runs[connections][-1]
+                progress = f"{run.served_per_second:,.0f} successful/s, {run.relative_throughput:.0%} of the reference"
+                print(f"  {progress}", file=sys.stderr)
             rows = [combine(each) for each in runs.values()]
-            peak = max(row.served_per_second for row in rows)
+            peak = max(row.relative_throughput for row in rows)
             # The aims apply to one node. Three nodes share a CPU here, so their rows are for information.
             has_missed |= count == 1 and any(row.missed_aims(peak) for row in rows)
             if options.output == "json":
