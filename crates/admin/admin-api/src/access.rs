@@ -1,1 +1,11 @@
 //! Endpoints for API keys, users, teams, limit profiles and sign-in.
+
+pub mod audit;
+pub mod keys;
+pub mod me;
+pub mod owners;
+pub mod profiles;
+pub mod sign_in;
+pub mod sync;
+pub mod teams;
+pub mod users;

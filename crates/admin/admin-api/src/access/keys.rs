@@ -1,0 +1,294 @@
+//! The endpoints that manage API keys.
+
+use crate::limits::quotas::QuotaStatus;
+use crate::{Endpoint, Limits, LimitsUpdate, NoBody, NoQuery, Page, Patch, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const TAG: Tag = Tag {
+    name: "API keys",
+    description: "Create and manage the keys that applications and users send with their requests.",
+};
+
+/// The longest lifetime of a key, in seconds: 100 years.
+pub(super) const EXPIRES_S_MAX: u64 = 100 * 366 * 24 * 3_600;
+/// The longest grace period of a rotation, in seconds: 90 days.
+const OVERLAP_S_MAX: u64 = 90 * 24 * 3_600;
+
+/// `GET /keys`
+pub const LIST: Endpoint<ListKeysQuery, NoBody, KeyList> =
+    Endpoint::new("get", "/keys", TAG, "list_keys", "List API keys");
+
+/// `POST /keys`
+pub const CREATE: Endpoint<NoQuery, CreateKeyRequest, KeyWithSecret> =
+    Endpoint::new("post", "/keys", TAG, "create_key", "Create an API key (the secret is returned only once)")
+        .description("A retry with the same `Idempotency-Key` returns the existing key without its secret.");
+
+/// `GET /keys/{key}`
+pub const GET: Endpoint<NoQuery, NoBody, ApiKey> =
+    Endpoint::new("get", "/keys/{key}", TAG, "get_key", "Get an API key");
+
+/// `PATCH /keys/{key}`
+pub const UPDATE: Endpoint<NoQuery, UpdateKeyRequest, ApiKey> =
+    Endpoint::new("patch", "/keys/{key}", TAG, "update_key", "Update an API key")
+        .description("Omitted fields keep their values.");
+
+/// `DELETE /keys/{key}`
+pub const REVOKE: Endpoint<NoQuery, NoBody, KeyRevocation> =
+    Endpoint::new("delete", "/keys/{key}", TAG, "revoke_key", "Permanently revoke an API key")
+        .description("During a database outage, the response has only `id`, `revoked_at` and `pending`.");
+
+/// `POST /keys/{key}/rotate`
+pub const ROTATE: Endpoint<NoQuery, RotateKeyRequest, KeyWithSecret> = Endpoint::new(
+    "post",
+    "/keys/{key}/rotate",
+    TAG,
+    "rotate_key",
+    "Rotate an API key (the old secret stays valid for a grace period)",
+)
+.description("The key keeps its ID, settings and usage.");
+
+/// The filters for a list of API keys.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ListKeysQuery {
+    /// Whether to include revoked keys.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub revoked: bool,
+    /// The `next` value of the previous page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The text that a key's name must contain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub find: Option<String>,
+    /// Whether to include each key's `fullest_quota`.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub used: bool,
+}
+
+/// A new API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CreateKeyRequest {
+    /// The key's name, which must be unique among active keys.
+    pub name: String,
+    /// The key's settings.
+    #[serde(flatten)]
+    pub settings: KeySettings,
+}
+
+/// Changes to an API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UpdateKeyRequest {
+    /// The key's new name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The version that the key must have for the update to succeed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// Whether to prevent schedules from overriding the new limits and priority until you update them again.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub keep: bool,
+    /// The settings to change.
+    #[serde(flatten)]
+    pub settings: KeySettings,
+}
+
+/// The settings that you can specify when you create or update an API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct KeySettings {
+    /// The service tier, which sets the priority unless you also specify `priority`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tier: Option<Tier>,
+    /// The priority of the key's requests, from 0 (highest) to 9 (lowest).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 9))]
+    pub priority: Option<u8>,
+    /// The highest priority that a request can specify in the `X-Tokligence-Priority` header.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 9))]
+    pub priority_ceiling: Option<u8>,
+    /// The name, ID or email address of the user who owns the key, or `null` for no user.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub user: Patch<String>,
+    /// The name or ID of the key's team, or `null` to inherit the user's team.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub team: Patch<String>,
+    /// The key's scopes: `chat`, `embeddings`, `images`, `audio`, `models`, `admin` or `own`. An empty list allows all
+    /// except `admin` and `own`.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub scopes: Patch<Vec<String>>,
+    /// The models that the key can use, each with at most one `*` wildcard. An empty list removes the restriction.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub models: Patch<Vec<String>>,
+    /// The tag for requests that do not specify a tag, or `null` for no tag.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub tag: Patch<String>,
+    /// The number of seconds until the key expires (at least 1), or `null` for a key that never expires.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    #[schemars(range(max = EXPIRES_S_MAX))]
+    pub expires_in_s: Patch<u64>,
+    /// The last day on which the key is valid in its team's time zone, e.g. `2027-01-31`. It overrides `expires_in_s`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_on: Option<String>,
+    /// The limit profile to apply, or `null` for no profile.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub profile: Patch<String>,
+    /// Whether the key is suspended, so that its requests are rejected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<bool>,
+    /// The request header that identifies the end user, `user` for the body field, or `null` to not track end users.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub people_by: Patch<String>,
+    /// The limit profile to apply to each new end user, or `null` for no profile.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub people_profile: Patch<String>,
+    /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub allowed_ips: Patch<Vec<String>>,
+    /// The key's limits.
+    #[serde(flatten)]
+    pub limits: LimitsUpdate,
+}
+
+/// A service tier, which sets a key's default priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Tier {
+    /// The tier with priority 1.
+    Internal,
+    /// The tier with priority 3.
+    Partner,
+    /// The tier with priority 5.
+    Standard,
+    /// The tier with priority 7.
+    External,
+}
+
+/// The options for rotating an API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RotateKeyRequest {
+    /// The number of seconds for which the old secret stays valid. The default is 24 hours.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = OVERLAP_S_MAX))]
+    pub overlap_s: Option<u64>,
+}
+
+/// An API key, without its secret.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ApiKey {
+    /// The key's ID, as 32 hexadecimal digits.
+    pub id: String,
+    /// The first 12 characters of the secret.
+    pub prefix: String,
+    /// The key's name.
+    pub name: String,
+    /// The service tier: `internal`, `partner`, `standard` or `external`.
+    pub tier: String,
+    /// The priority of the key's requests, from 0 (highest) to 9 (lowest).
+    pub priority: u8,
+    /// The highest priority that a request can specify.
+    pub priority_ceiling: u8,
+    /// The ID of the key's user.
+    pub user_id: Option<String>,
+    /// The name of the key's user.
+    pub user: Option<String>,
+    /// The ID of the key's team, or of its user's team.
+    pub team_id: Option<String>,
+    /// The name of the team in `team_id`.
+    pub team: Option<String>,
+    /// The key's scopes. An empty list allows all except `admin` and `own`.
+    pub scopes: Vec<String>,
+    /// The models that the key can use. An empty list allows all models.
+    pub models: Vec<String>,
+    /// The tag for requests that do not specify a tag.
+    pub tag: Option<String>,
+    /// The version, which every change increments.
+    pub version: u64,
+    /// The time at which the previous secret expires, during the grace period of a rotation.
+    pub previous_until: Option<String>,
+    /// The time at which the key was created, in RFC 3339 format.
+    pub created_at: String,
+    /// The time at which the key expires.
+    pub expires_at: Option<String>,
+    /// The time at which the key was revoked.
+    pub revoked_at: Option<String>,
+    /// The time at which the key was suspended.
+    pub suspended_at: Option<String>,
+    /// The last day on which the key was used, in `quotas.time_zone`. It is included only when you list or get keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_used_on: Option<String>,
+    /// The key's limit profile.
+    pub profile: Option<String>,
+    /// The source from which the key was imported, e.g. `litellm:ID`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// The request header that identifies the end user, or `user` for the body field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub people_by: Option<String>,
+    /// The limit profile that is applied to each new end user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub people_profile: Option<String>,
+    /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
+    pub allowed_ips: Vec<String>,
+    /// The role of the key's creator, or `null` for a key from an earlier release.
+    pub created_by_role: Option<String>,
+    /// The key's limits.
+    #[serde(flatten)]
+    pub limits: Limits,
+    /// The quota or budget with the highest utilization. It is included only in a list with `used=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fullest_quota: Option<QuotaStatus>,
+    /// The warnings about settings that are valid but may be a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// An API key with its new secret.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct KeyWithSecret {
+    /// The secret, which cannot be retrieved again. It is omitted when an idempotent request is repeated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The key's settings.
+    #[serde(flatten)]
+    pub details: ApiKey,
+}
+
+/// A revoked API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct KeyRevocation {
+    /// The key, unless the database is unavailable.
+    #[serde(flatten)]
+    pub details: Option<ApiKey>,
+    /// The revocation, if the database is unavailable.
+    #[serde(flatten)]
+    pub pending: Option<PendingRevocation>,
+}
+
+/// A revocation that is in effect, but is not yet stored in the database.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PendingRevocation {
+    /// The key's ID, as 32 hexadecimal digits.
+    pub id: String,
+    /// The time at which the key was revoked.
+    pub revoked_at: String,
+    /// The value `database`, if the revocation is in effect but will be stored only when the database is available.
+    pub pending: String,
+}
+
+/// One page of API keys.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct KeyList {
+    /// The keys.
+    pub keys: Vec<ApiKey>,
+    /// The `after` value for the next page, or `null` on the last page.
+    pub next: Option<String>,
+}
+
+impl Page for KeyList {
+    type Item = ApiKey;
+    const ITEMS: &str = "keys";
+}

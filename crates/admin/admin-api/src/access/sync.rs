@@ -1,0 +1,184 @@
+//! The endpoint that synchronizes users, teams and API keys with another system.
+
+use super::keys::KeySettings;
+use super::owners::OwnerSettings;
+use super::users::{TAG, UserSettings};
+use crate::{Endpoint, NoQuery, Patch, Row};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// `PUT /people`
+pub const SYNC: Endpoint<NoQuery, SyncRequest, SyncResult> = Endpoint::new(
+    "put",
+    "/people",
+    TAG,
+    "sync_users",
+    "Sync users, teams and API keys from a spreadsheet or another gateway",
+)
+.description(
+    "If any row is invalid, nothing is changed. The status is still 200, so check `done`. For a row with an `id`, only \
+     the fields that changed in the source since the last sync are applied.",
+);
+
+/// The users, teams and API keys to synchronize.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncRequest {
+    /// The name of the source gateway, e.g. `litellm`. Omit it for a spreadsheet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The teams to create or update.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<Row<SyncTeam>>,
+    /// The users to create or update.
+    #[serde(default)]
+    pub users: Vec<Row<SyncUser>>,
+    /// The API keys to create or update. They require the `root_admin` role, and are ignored without `from`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<Row<SyncKey>>,
+    /// Whether to suspend users with the `gateway_user` role who are not in `users`. With `from`, this applies only to
+    /// users from that source.
+    #[serde(default)]
+    pub suspend_missing: bool,
+    /// Whether to only report what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A team in the source. It is matched by its ID, and then by its name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncTeam {
+    /// The team's ID in the source gateway.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The team's name, which is required for a new team.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The team's settings.
+    #[serde(flatten)]
+    pub settings: OwnerSettings,
+}
+
+/// A user in the source. The user is matched by ID, then by email address, and then by name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncUser {
+    /// The user's ID in the source gateway.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The user's name, which is required for a new user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The user's settings. `team` can also be an ID in the source gateway.
+    #[serde(flatten)]
+    pub settings: UserSettings,
+}
+
+/// An API key in the source gateway. It is matched by the hash of its secret.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncKey {
+    /// The key's ID in the source gateway.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The key's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The time at which the key expires, which can be in the past, or `null` for a key that never expires.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub expires_at: Patch<String>,
+    /// The hashes of the key's secrets.
+    #[serde(flatten)]
+    pub secrets: SyncKeySecrets,
+    /// The key's settings. `user` and `team` can also be IDs in the source gateway.
+    #[serde(flatten)]
+    pub settings: KeySettings,
+}
+
+/// The hashes of an imported key's secrets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncKeySecrets {
+    /// The SHA-256 hash of the secret, as 64 hexadecimal digits. Every key must have a hash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
+    /// The abbreviated secret that the source displays, e.g. `sk-...abcd`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shown: Option<String>,
+    /// The previous secrets that are still valid after a rotation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<PreviousSecret>,
+}
+
+/// A previous secret of a rotated key. It is ignored unless both fields are present.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+pub struct PreviousSecret {
+    /// The SHA-256 hash of the secret, as 64 hexadecimal digits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
+    /// The time at which the secret expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+}
+
+/// The result of a sync. If `done` is false, the counts describe what would have changed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SyncResult {
+    /// Whether the changes were applied.
+    pub done: bool,
+    /// The number of created users, teams and keys.
+    pub made: u64,
+    /// The number of updated users, teams and keys.
+    pub changed: u64,
+    /// The number of suspended users.
+    pub suspended: u64,
+    /// The number of unchanged or skipped rows.
+    pub same: u64,
+    /// The number of rejected rows.
+    pub refused: u64,
+    /// The keys from an earlier sync that are no longer in the source. They are not revoked.
+    pub missing_keys: Vec<MissingKey>,
+    /// The rows that were skipped because their object was deleted or revoked in this gateway.
+    pub skipped: Vec<SyncStep>,
+    /// The changes and the rejected rows.
+    pub steps: Vec<SyncStep>,
+}
+
+/// An imported API key that is no longer in the source.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MissingKey {
+    /// The key's ID in this gateway.
+    pub id: String,
+    /// The key's name.
+    pub name: String,
+}
+
+/// The outcome of a sync for one user, team or API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SyncStep {
+    /// The type of object: `user`, `team` or `key`.
+    pub kind: String,
+    /// The row's index in its list starting at 0, or `null` for a user who is not in the request.
+    pub at: Option<usize>,
+    /// The object's name.
+    pub name: String,
+    /// The action: `make` (create), `change` (update), `suspend`, `same` (no change) or `refuse` (reject).
+    pub did: String,
+    /// The changed fields.
+    pub changes: Vec<SyncChange>,
+    /// The reason why the row was rejected or skipped.
+    pub why: Option<String>,
+}
+
+/// A field that a sync changes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SyncChange {
+    /// The field's name.
+    pub field: String,
+    /// The old value.
+    pub was: Value,
+    /// The new value.
+    pub now: Value,
+}

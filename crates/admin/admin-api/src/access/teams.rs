@@ -1,0 +1,150 @@
+//! The endpoints that manage teams.
+
+use super::owners::{ListOwnersQuery, OwnerSettings};
+use crate::limits::quotas::QuotaStatus;
+use crate::{Endpoint, Limits, NoBody, NoQuery, Page, Patch, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const TAG: Tag = Tag {
+    name: "Teams",
+    description: "Manage teams and the defaults for their members' keys. A team's limits apply to all of its API keys.",
+};
+
+/// `GET /teams`
+pub const LIST: Endpoint<ListOwnersQuery, NoBody, TeamList> =
+    Endpoint::new("get", "/teams", TAG, "list_teams", "List teams");
+
+/// `POST /teams`
+pub const CREATE: Endpoint<NoQuery, CreateTeamRequest, Team> =
+    Endpoint::new("post", "/teams", TAG, "create_team", "Create a team");
+
+/// `GET /teams/{team}`
+pub const GET: Endpoint<NoQuery, NoBody, Team> = Endpoint::new("get", "/teams/{team}", TAG, "get_team", "Get a team");
+
+/// `PATCH /teams/{team}`
+pub const UPDATE: Endpoint<NoQuery, UpdateTeamRequest, Team> =
+    Endpoint::new("patch", "/teams/{team}", TAG, "update_team", "Update a team")
+        .description("Omitted fields keep their values.");
+
+/// `DELETE /teams/{team}`
+pub const DELETE: Endpoint<NoQuery, NoBody, Team> =
+    Endpoint::new("delete", "/teams/{team}", TAG, "delete_team", "Permanently delete a team and revoke its API keys");
+
+/// A new team.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CreateTeamRequest {
+    /// The team's name, which must be unique.
+    pub name: String,
+    /// The team's settings.
+    #[serde(flatten)]
+    pub settings: TeamSettings,
+}
+
+/// Changes to a team.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UpdateTeamRequest {
+    /// The team's new name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The version that the team must have for the update to succeed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// Whether to prevent schedules from overriding the new limits until you update them again.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub keep: bool,
+    /// The settings to change.
+    #[serde(flatten)]
+    pub settings: TeamSettings,
+}
+
+/// The settings that you can specify when you create or update a team.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TeamSettings {
+    /// The default limit profile for members' API keys, or `null` for no profile.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub member_profile: Patch<String>,
+    /// The models that members' API keys can use. An empty list allows all models.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub member_models: Patch<Vec<String>>,
+    /// The default priority of members' API keys from 0 (highest) to 9 (lowest), or `null` for the gateway's default.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    #[schemars(range(max = 9))]
+    pub member_priority: Patch<u8>,
+    /// The maximum number of API keys that each member can create for themselves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 1_000))]
+    pub member_keys: Option<u64>,
+    /// The regions of the targets that can serve the team's requests. An empty list allows any region.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub regions: Patch<Vec<String>>,
+    /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub allowed_ips: Patch<Vec<String>>,
+    /// The settings that users also have.
+    #[serde(flatten)]
+    pub owner: OwnerSettings,
+}
+
+/// A team.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Team {
+    /// The team's ID, as 32 hexadecimal digits.
+    pub id: String,
+    /// The team's name.
+    pub name: String,
+    /// The default limit profile for members' API keys.
+    pub member_profile: Option<String>,
+    /// The models that members' API keys can use. An empty list allows all models.
+    pub member_models: Vec<String>,
+    /// The default priority of members' API keys, from 0 (highest) to 9 (lowest).
+    pub member_priority: Option<u8>,
+    /// The maximum number of API keys that each member can create for themselves.
+    pub member_keys: u64,
+    /// The regions of the targets that can serve the team's requests. An empty list allows any region.
+    pub regions: Vec<String>,
+    /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
+    pub allowed_ips: Vec<String>,
+    /// The tag for requests if neither the request nor its API key has a tag.
+    pub tag: Option<String>,
+    /// The team's limit profile.
+    pub profile: Option<String>,
+    /// The source from which the team was imported, e.g. `litellm:ID`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// The version, which every change increments.
+    pub version: u64,
+    /// The time at which the team was created, in RFC 3339 format.
+    pub created_at: String,
+    /// The time at which the team was last updated.
+    pub updated_at: String,
+    /// The time at which the team was deleted.
+    pub removed_at: Option<String>,
+    /// The time at which the team was suspended.
+    pub suspended_at: Option<String>,
+    /// The limits for all of the team's API keys combined.
+    #[serde(flatten)]
+    pub limits: Limits,
+    /// The quota or budget with the highest utilization. It is included only in a list with `used=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fullest_quota: Option<QuotaStatus>,
+    /// The warnings about settings that are valid but may be a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// One page of teams.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TeamList {
+    /// The teams.
+    pub teams: Vec<Team>,
+    /// The `after` value for the next page, or `null` on the last page.
+    pub next: Option<String>,
+}
+
+impl Page for TeamList {
+    type Item = Team;
+    const ITEMS: &str = "teams";
+}

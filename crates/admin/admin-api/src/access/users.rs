@@ -1,0 +1,245 @@
+//! The endpoints that manage users.
+
+use super::owners::{ListOwnersQuery, OwnerSettings};
+use crate::limits::quotas::QuotaStatus;
+use crate::{Endpoint, Limits, NoBody, NoQuery, Page, Patch, Row, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub(super) const TAG: Tag =
+    Tag { name: "Users", description: "Manage users and their roles. A user's limits apply to all of their API keys." };
+
+/// `GET /users`
+pub const LIST: Endpoint<ListOwnersQuery, NoBody, UserList> =
+    Endpoint::new("get", "/users", TAG, "list_users", "List users");
+
+/// `POST /users`
+pub const CREATE: Endpoint<NoQuery, CreateUserRequest, User> =
+    Endpoint::new("post", "/users", TAG, "create_user", "Create a user");
+
+/// `PUT /users`
+pub const IMPORT: Endpoint<NoQuery, ImportUsersRequest, UserImport> =
+    Endpoint::new("put", "/users", TAG, "import_users", "Create multiple users in one transaction")
+        .description("If any row is invalid, no users are created. The status is still 200, so check `refused`.");
+
+/// `GET /users/{user}`
+pub const GET: Endpoint<NoQuery, NoBody, User> = Endpoint::new("get", "/users/{user}", TAG, "get_user", "Get a user");
+
+/// `PATCH /users/{user}`
+pub const UPDATE: Endpoint<NoQuery, UpdateUserRequest, User> =
+    Endpoint::new("patch", "/users/{user}", TAG, "update_user", "Update a user")
+        .description("Omitted fields keep their values.");
+
+/// `DELETE /users/{user}`
+pub const DELETE: Endpoint<NoQuery, NoBody, User> =
+    Endpoint::new("delete", "/users/{user}", TAG, "delete_user", "Permanently delete a user and revoke their API keys");
+
+/// `GET /users/{user}/keys`
+pub const LIST_KEYS: Endpoint<NoQuery, NoBody, UserKeys> = Endpoint::new(
+    "get",
+    "/users/{user}/keys",
+    TAG,
+    "list_user_keys",
+    "List the API keys that deleting a user would revoke or keep",
+);
+
+/// `POST /users/{user}/forget`
+pub const FORGET: Endpoint<NoQuery, NoBody, User> = Endpoint::new(
+    "post",
+    "/users/{user}/forget",
+    TAG,
+    "forget_user",
+    "Delete a user and erase their name from all records",
+)
+.description("Usage totals are kept.");
+
+/// `POST /users/{user}/unlink`
+pub const UNLINK: Endpoint<NoQuery, NoBody, User> = Endpoint::new(
+    "post",
+    "/users/{user}/unlink",
+    TAG,
+    "unlink_user",
+    "Unlink a user from their identity provider account",
+)
+.description("The user is signed out. The next sign-in with the user's verified email address creates a new link.");
+
+/// A new user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CreateUserRequest {
+    /// The user's name, which must be unique.
+    pub name: String,
+    /// The user's settings.
+    #[serde(flatten)]
+    pub settings: UserSettings,
+}
+
+/// Changes to a user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UpdateUserRequest {
+    /// The user's new name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The version that the user must have for the update to succeed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// Whether to prevent schedules from overriding the new limits until you update them again.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub keep: bool,
+    /// The settings to change.
+    #[serde(flatten)]
+    pub settings: UserSettings,
+}
+
+/// The settings that you can specify when you create or update a user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UserSettings {
+    /// The user's email address, or `null` for no address.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub email: Patch<String>,
+    /// The user's role. The default is `gateway_user`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// The name or ID of the user's team, or `null` for no team.
+    #[serde(default, skip_serializing_if = "Patch::is_keep")]
+    pub team: Patch<String>,
+    /// The settings that teams also have.
+    #[serde(flatten)]
+    pub owner: OwnerSettings,
+}
+
+/// A role, which determines what a user can do in the admin API, the CLI and the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// Can access only their own API keys and usage.
+    GatewayUser,
+    /// Can manage users, teams, API keys, limits and prices, and view usage.
+    GatewayAdmin,
+    /// Has full access.
+    RootAdmin,
+    /// Can manage the users, API keys and budgets of their own team.
+    TeamLead,
+    /// Has read-only access to everything that admins can see.
+    Auditor,
+    /// Can view usage, prices and budgets.
+    Finance,
+}
+
+/// The users to create in one transaction.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ImportUsersRequest {
+    /// The users, each with the same fields as a request to create one user.
+    #[serde(default)]
+    pub users: Vec<Row<CreateUserRequest>>,
+    /// Whether to only validate the rows.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct User {
+    /// The user's ID, as 32 hexadecimal digits.
+    pub id: String,
+    /// The user's name.
+    pub name: String,
+    /// The user's email address, in lowercase.
+    pub email: Option<String>,
+    /// The role: `gateway_user`, `gateway_admin`, `root_admin`, `team_lead`, `auditor` or `finance`.
+    pub role: String,
+    /// The ID of the user's team.
+    pub team_id: Option<String>,
+    /// The name of the user's team.
+    pub team: Option<String>,
+    /// Whether the user is linked to an identity provider account.
+    pub linked: bool,
+    /// The time at which the user's API keys stop working unless the user signs in again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signed_in_until: Option<String>,
+    /// The tag for requests if neither the request nor its API key has a tag.
+    pub tag: Option<String>,
+    /// The user's limit profile.
+    pub profile: Option<String>,
+    /// The source from which the user was imported, e.g. `litellm:ID`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// The version, which every change increments.
+    pub version: u64,
+    /// The time at which the user was created, in RFC 3339 format.
+    pub created_at: String,
+    /// The time at which the user was last updated.
+    pub updated_at: String,
+    /// The time at which the user was deleted.
+    pub removed_at: Option<String>,
+    /// The time at which the user was suspended.
+    pub suspended_at: Option<String>,
+    /// The limits for all of the user's API keys combined.
+    #[serde(flatten)]
+    pub limits: Limits,
+    /// The quota or budget with the highest utilization. It is included only in a list with `used=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fullest_quota: Option<QuotaStatus>,
+    /// The warnings about settings that are valid but may be a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// One page of users.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UserList {
+    /// The users.
+    pub users: Vec<User>,
+    /// The `after` value for the next page, or `null` on the last page.
+    pub next: Option<String>,
+}
+
+impl Page for UserList {
+    type Item = User;
+    const ITEMS: &str = "users";
+}
+
+/// The result of importing users.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UserImport {
+    /// The number of users that were created.
+    pub made: u64,
+    /// The rejected rows.
+    pub refused: Vec<UserImportError>,
+}
+
+/// A rejected row of a user import.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UserImportError {
+    /// The row's index in `users`, starting at 0.
+    pub at: usize,
+    /// The error message.
+    pub why: String,
+}
+
+/// The API keys that are relevant when a user is deleted.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UserKeys {
+    /// The user's name.
+    pub user: String,
+    /// The user's own keys, which would be revoked.
+    pub stop: Vec<KeySummary>,
+    /// The keys that belong to the user's teams and have no user, which would stay valid.
+    pub stay: Vec<KeySummary>,
+}
+
+/// The name and team of an API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct KeySummary {
+    /// The key's ID.
+    pub id: String,
+    /// The key's name.
+    pub name: String,
+    /// The name of the key's team.
+    pub team: Option<String>,
+}
