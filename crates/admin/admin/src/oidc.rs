@@ -8,7 +8,7 @@ mod sign_in;
 mod token;
 mod vendors;
 
-pub use sign_in::{LoginProvider, SignInError, SignedInUser};
+pub use sign_in::{SignInError, SignedInUser};
 
 use base::clock::cluster_wall_us;
 use discovery::DiscoveryCache;

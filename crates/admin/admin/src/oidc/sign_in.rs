@@ -3,9 +3,9 @@
 //! Source: OpenID Connect Core 1.0, 3.1 (code flow); RFC 7636 (PKCE); RFC 8252 (command-line clients).
 
 use super::{CLOCK_SKEW_S, Issuer, Issuers, claims, discovery, token, vendors};
+use admin_api::access::sign_in::IdentityProvider;
 use base::clock::cluster_wall_us;
 use futures_util::future::join_all;
-use serde::Serialize;
 use serde_json::Value;
 use std::time::Duration;
 use store::identity::{FederatedIdentity, KeyExpiry};
@@ -15,21 +15,6 @@ const HOUR_US: u64 = 3_600_000_000;
 ///
 /// Two new TLS connections take six round trips, 2.4 s at 400 ms. A slower fetch continues in the background.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The parameters for starting a sign-in with one issuer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct LoginProvider {
-    /// The issuer's name in the configuration.
-    pub name: String,
-    /// The URL to which the browser is sent, or `None` while the issuer is not responding.
-    pub authorization_endpoint: Option<String>,
-    /// The gateway's client ID at the issuer.
-    pub client_id: String,
-    /// The requested scopes, separated by spaces.
-    pub scope: String,
-    /// The console's address as seen by browsers, or empty if it is derived from the request.
-    pub address: String,
-}
 
 /// A user who has signed in.
 #[derive(Clone, Debug)]
@@ -67,13 +52,13 @@ impl Issuers {
     }
 
     /// Returns the sign-in parameters of every issuer that supports sign-in.
-    pub async fn login_providers(&self) -> Vec<LoginProvider> {
+    pub async fn login_providers(&self) -> Vec<IdentityProvider> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
         let asked = issuers.map(async |issuer| {
             // An unavailable issuer must not block sign-in with another issuer.
             let discovery = tokio::time::timeout(DISCOVERY_TIMEOUT, issuer.documents.discovery()).await;
             let endpoint = discovery.ok().and_then(Result::ok);
-            LoginProvider {
+            IdentityProvider {
                 name: issuer.name.clone(),
                 authorization_endpoint: endpoint
                     .and_then(|of| of["authorization_endpoint"].as_str().map(str::to_owned)),

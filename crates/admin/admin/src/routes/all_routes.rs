@@ -2,12 +2,13 @@
 
 use super::audit::audit_middleware;
 use super::authentication::guard;
-use super::route::{ADMIN_PREFIX, Access, Route, user_route};
+use super::route::{ADMIN_PREFIX, Access, Route, serve, user_route};
 use super::{Admin, device_login, explain_request, litellm, me, openapi, own_keys, route_table, sign_in};
 use crate::error::AdminError;
+use admin_api::access as api;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{any, delete, get, post};
+use axum::routing::{any, get, post};
 use dialects::endpoints::{KINDS, RequestEncoding};
 use store::identity::Role;
 
@@ -16,7 +17,7 @@ fn user_routes() -> Vec<Route> {
     use Access::{AnyKey, OwnScope, Public, SignIn};
     vec![
         user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
-        user_route(AnyKey, "get", "/api/v1/me", "Show the caller's limits, usage and models", get(me::me)),
+        serve(api::me::GET, me::me).for_users(AnyKey),
         user_route(
             AnyKey,
             "get",
@@ -26,21 +27,15 @@ fn user_routes() -> Vec<Route> {
         ),
         user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
         user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
-        user_route(OwnScope, "get", "/api/v1/me/keys", "List the user's keys", get(own_keys::list)),
-        user_route(OwnScope, "post", "/api/v1/me/keys", "Create a personal key", post(own_keys::create)),
-        user_route(OwnScope, "post", "/api/v1/me/keys/{key}/rotate", "Rotate a personal key", post(own_keys::rotate)),
-        user_route(OwnScope, "delete", "/api/v1/me/keys/{key}", "Revoke a personal key", delete(own_keys::revoke)),
-        user_route(
-            OwnScope,
-            "post",
-            "/api/v1/me/team",
-            "Choose the team that is billed for the user's requests",
-            post(own_keys::choose_team),
-        ),
-        user_route(SignIn, "post", "/api/v1/me/devices", "Approve a device login", post(device_login::approve)),
-        user_route(Public, "get", "/api/v1/sign-in", "List the identity providers", get(sign_in::list_providers)),
-        user_route(Public, "post", "/api/v1/sign-in", "Exchange an authorization code", post(sign_in::complete)),
-        user_route(Public, "delete", "/api/v1/sign-in", "Sign out", delete(sign_in::sign_out)),
+        serve(api::me::LIST_KEYS, own_keys::list).for_users(OwnScope),
+        serve(api::me::CREATE_KEY, own_keys::create).for_users(OwnScope),
+        serve(api::me::ROTATE_KEY, own_keys::rotate).for_users(OwnScope),
+        serve(api::me::REVOKE_KEY, own_keys::revoke).for_users(OwnScope),
+        serve(api::me::CHOOSE_TEAM, own_keys::choose_team).for_users(OwnScope),
+        serve(api::sign_in::APPROVE_DEVICE, device_login::approve).for_users(SignIn),
+        serve(api::sign_in::LIST_PROVIDERS, sign_in::list_providers).for_users(Public),
+        serve(api::sign_in::SIGN_IN, sign_in::complete).for_users(Public),
+        serve(api::sign_in::SIGN_OUT, sign_in::sign_out).for_users(Public),
         user_route(
             Public,
             "get",

@@ -8,11 +8,12 @@
 //! 2026-10.
 
 use super::Admin;
-use super::fields::Fields;
+use super::handler::{BodyInput, Outcome, Reply};
 use super::own_keys::user_id;
 use super::principal::AdminPrincipal;
 use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
+use admin_api::access::sign_in::{ApproveDeviceRequest, DeviceApproval};
+use axum::extract::State;
 use axum::response::Response;
 use base::clock::cluster_wall_us;
 use gateway_config::encryption::Cipher;
@@ -63,12 +64,12 @@ pub(super) async fn server_metadata(
     uri: Uri,
 ) -> Result<Response, AdminError> {
     let address = address(&admin, &headers, &uri)?;
-    let shown = value!({
+    let body = value!({
         "issuer": address, "device_authorization_endpoint": format!("{address}/oauth/device_authorization"),
         "token_endpoint": format!("{address}/oauth/token"), "grant_types_supported": [GRANT_TYPE], "response_types_supported": [],
         "token_endpoint_auth_methods_supported": ["none"],
     });
-    Ok(json(StatusCode::OK, &shown))
+    Ok(json(StatusCode::OK, &body))
 }
 
 pub(super) async fn start(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
@@ -77,25 +78,25 @@ pub(super) async fn start(State(admin): State<Admin>, headers: HeaderMap, uri: U
     let device_code = code_cipher(&admin).encrypt(&(cluster_wall_us() / 1_000_000 + CODE_TTL_S).to_string());
     let code = user_code(&device_code);
     let code = format!("{}-{}-{}", &code[..4], &code[4..8], &code[8..]);
-    let shown = value!({
+    let body = value!({
         "device_code": device_code, "user_code": code, "verification_uri": format!("{address}/console/device"),
         "verification_uri_complete": format!("{address}/console/device?code={code}"), "expires_in": CODE_TTL_S, "interval": INTERVAL_S,
     });
-    Ok(json(StatusCode::OK, &shown))
+    Ok(json(StatusCode::OK, &body))
 }
 
 pub(super) async fn token(
     State(admin): State<Admin>,
     axum::Form(form): axum::Form<HashMap<String, String>>,
 ) -> Result<Response, AdminError> {
-    let refused = |error: &str| Ok(json(StatusCode::BAD_REQUEST, &value!({ "error": error })));
+    let reject = |error: &str| Ok(json(StatusCode::BAD_REQUEST, &value!({ "error": error })));
     if form.get("grant_type").is_none_or(|grant| grant != GRANT_TYPE) {
-        return refused("unsupported_grant_type");
+        return reject("unsupported_grant_type");
     }
     let device_code = form.get("device_code").map_or("", String::as_str);
     match code_cipher(&admin).decrypt(device_code).and_then(|until_s| until_s.parse::<u64>().ok()) {
-        None => return refused("invalid_grant"),
-        Some(until_s) if until_s <= cluster_wall_us() / 1_000_000 => return refused("expired_token"),
+        None => return reject("invalid_grant"),
+        Some(until_s) if until_s <= cluster_wall_us() / 1_000_000 => return reject("expired_token"),
         Some(_) => {}
     }
     match admin.identity.device_secret(&user_code(device_code)).await {
@@ -106,8 +107,8 @@ pub(super) async fn token(
                 &value!({ "access_token": secret.expose(), "token_type": "Bearer", "expires_in": expires_in }),
             ))
         }
-        Ok(None) => refused("authorization_pending"),
-        Err(StoreError::Invalid { .. } | StoreError::SignIn(_)) => refused("access_denied"),
+        Ok(None) => reject("authorization_pending"),
+        Err(StoreError::Invalid { .. } | StoreError::SignIn(_)) => reject("access_denied"),
         Err(error) => Err(error.into()),
     }
 }
@@ -116,11 +117,10 @@ pub(super) async fn token(
 pub(super) async fn approve(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let code = fields.text("code")?.unwrap_or_default().to_uppercase().replace(['-', ' '], "");
-    fields.finish()?;
+    mut input: BodyInput<ApproveDeviceRequest>,
+) -> Outcome<DeviceApproval> {
+    let ApproveDeviceRequest { code } = input.body().await?;
+    let code = code.to_uppercase().replace(['-', ' '], "");
     if code.len() != CODE_CHARS || !code.bytes().all(|letter| CODE_ALPHABET.contains(&letter)) {
         return Err(AdminError::invalid(
             "code",
@@ -129,5 +129,5 @@ pub(super) async fn approve(
     }
     let ends_at = who.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
     admin.identity.allow_device(&code, user_id(&who)?, ends_at).await?;
-    Ok(json(StatusCode::OK, &value!({ "ends_at": store::format::rfc3339(ends_at) })))
+    Ok(Reply::ok(&DeviceApproval { ends_at: store::format::rfc3339(ends_at) }))
 }

@@ -4,16 +4,18 @@
 //!
 //! Source of the response formats: `key_management_endpoints.py` and `spend_management_endpoints.py` of litellm 1.108.
 
-use super::fields::Fields;
+use super::handler::Input;
 use super::principal::{Action, AdminPrincipal};
 use super::route::Access;
 use super::usage_report::to_store_error;
 use super::{Admin, period, quotas};
 use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
 use store::format::rfc3339;
@@ -26,6 +28,25 @@ const DAYS_MAX: u64 = 400;
 /// The roles of `GET /keys/{key}` and of `GET /usage/summary`.
 const KEY_READERS: [Role; 4] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor];
 const SPEND_READERS: [Role; 5] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor, Role::Finance];
+
+/// The query of `GET /key/info`. Other parameters are ignored, as they are in LiteLLM.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+pub(super) struct KeyInfoQuery {
+    key: Option<String>,
+}
+
+/// The query of `GET /spend/logs`. Other parameters are ignored, as they are in LiteLLM.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+pub(super) struct SpendLogsQuery {
+    api_key: Option<String>,
+    start_date: Option<String>,
+    end_date: Option<String>,
+    summarize: Option<bool>,
+    user_id: Option<String>,
+    request_id: Option<String>,
+}
 
 /// Returns the key that the request names by its secret, hash or name. Without a name, returns the caller's own key if the caller has none
 /// of these roles.
@@ -63,10 +84,10 @@ async fn requested_key(
 pub(super) async fn key_info(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
+    input: Input<KeyInfoQuery>,
 ) -> Result<Response, AdminError> {
-    let shown = Fields::from_query(request.uri())?.text("key")?;
-    let key = requested_key(&admin, &who, &KEY_READERS, shown.as_deref()).await?;
+    let KeyInfoQuery { key: reference } = input.query()?;
+    let key = requested_key(&admin, &who, &KEY_READERS, reference.as_deref()).await?;
     let key =
         key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
     let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
@@ -76,10 +97,10 @@ pub(super) async fn key_info(
         let kind = row.quota()?;
         let ledger = key.limits.tenant(scope, key.version);
         let used = known.iter().find(|used| used.kind == kind).copied();
-        Some((row, quotas::usage_json(&used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind)))))
+        Some((row, quotas::quota_status(&used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind)))))
     });
     let spent = match &budget {
-        Some((_, used)) => used["used"].as_i64().unwrap_or(0),
+        Some((_, used)) => i64::try_from(used.used).unwrap_or(0),
         None => {
             let only = ReportFilter { key: Some(scope.id), ..ReportFilter::default() };
             let rows = report(&admin, ReportSize::Page, &[GroupBy::Key], only, Period::default()).await?;
@@ -97,15 +118,15 @@ pub(super) async fn key_info(
     let info = value!({
         "key_name": &*key.caller.key_prefix, "key_alias": &*key.caller.key_name, "spend": spent as f64 / NANO_PER_USD,
         "max_budget": budget.as_ref().map(|(row, _)| row.get(&key.limits) as f64 / NANO_PER_USD), "budget_duration": duration,
-        "budget_reset_at": budget.as_ref().map(|(_, used)| used["resets_at"].clone()),
+        "budget_reset_at": budget.as_ref().map(|(_, used)| &used.resets_at),
         "expires": key.caller.expires_at.map(rfc3339), "models": key.caller.models.iter().collect::<Vec<_>>(),
         "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(key.limits.rpm), "tpm_limit": limit(key.limits.tpm),
         "max_parallel_requests": limit(key.limits.concurrency), "blocked": key.refused_since.is_some() || key.revoked_at.is_some(),
         "created_at": rfc3339(key.created_at), "updated_at": rfc3339(key.updated_at), "metadata": {},
     });
     // Do not echo the `key` parameter if it may be the secret itself.
-    let shown = shown.filter(|named| !named.starts_with("sk-") && !named.starts_with("tok_"));
-    Ok(json(StatusCode::OK, &value!({ "key": shown.unwrap_or_else(|| hex::encode(scope.id)), "info": info })))
+    let reference = reference.filter(|named| !named.starts_with("sk-") && !named.starts_with("tok_"));
+    Ok(json(StatusCode::OK, &value!({ "key": reference.unwrap_or_else(|| hex::encode(scope.id)), "info": info })))
 }
 
 async fn report(
@@ -122,9 +143,9 @@ async fn report(
     rows.await
 }
 
-/// Reads an optional date as a day number.
-fn day(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
-    let Some(text) = fields.text(field)? else { return Ok(None) };
+/// Parses an optional date as a day number.
+fn day(admin: &Admin, text: Option<String>, field: &str) -> Result<Option<u64>, AdminError> {
+    let Some(text) = text else { return Ok(None) };
     let day = period::parse_bound(&text, admin.calendar()).and_then(|bound| bound.day);
     day.map(Some).ok_or_else(|| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
 }
@@ -133,26 +154,24 @@ fn day(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, A
 pub(super) async fn spend_logs(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
+    input: Input<SpendLogsQuery>,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(request.uri())?;
-    let named = fields.text("api_key")?;
-    let first = day(&admin, &mut fields, "start_date")?;
-    let last = day(&admin, &mut fields, "end_date")?;
-    let is_summed = fields.optional_bool("summarize")?.unwrap_or(true);
-    let (Some(first), Some(last), true) = (first, last, is_summed) else {
+    let SpendLogsQuery { api_key, start_date, end_date, summarize, user_id, request_id } = input.query()?;
+    let first = day(&admin, start_date, "start_date")?;
+    let last = day(&admin, end_date, "end_date")?;
+    let (Some(first), Some(last), true) = (first, last, summarize.unwrap_or(true)) else {
         let problem = "Both `start_date` and `end_date` are required, and `summarize` must be true. For individual \
             requests, use `GET /api/v1/admin/usage`.";
         return Err(AdminError::invalid("start_date", problem));
     };
-    for filter in ["user_id", "request_id"] {
-        if fields.text(filter)?.is_some_and(|value| !value.is_empty()) {
+    for (filter, value) in [("user_id", user_id), ("request_id", request_id)] {
+        if value.is_some_and(|value| !value.is_empty()) {
             let problem = "is not supported by this endpoint. Use `GET /api/v1/admin/usage/summary` or `GET \
                 /api/v1/admin/usage/{request}` instead";
             return Err(AdminError::invalid(filter, problem));
         }
     }
-    let key = requested_key(&admin, &who, &SPEND_READERS, named.as_deref()).await?;
+    let key = requested_key(&admin, &who, &SPEND_READERS, api_key.as_deref()).await?;
     let scope = key.as_ref().map(|key| key.caller.key_id);
     // A key can have spent for other teams, which a lead does not see.
     let is_own = scope.is_some() && scope == who.caller.as_ref().map(|caller| caller.key_id);
@@ -174,7 +193,7 @@ pub(super) async fn spend_logs(
         models.insert(model.clone(), (row.sum.cost_nano_usd as f64 / NANO_PER_USD).into());
     }
     let user = key.and_then(|key| key.user_name);
-    let shown = (first..=last).filter_map(date_from_day).map(|date| {
+    let days = (first..=last).filter_map(date_from_day).map(|date| {
         let date = date.to_string();
         let (total, models) = by_day.get(date.as_str()).cloned().unwrap_or_default();
         let spend = total as f64 / NANO_PER_USD;
@@ -182,5 +201,5 @@ pub(super) async fn spend_logs(
             user.iter().filter(|_| total != 0).map(|user| (user.clone(), spend.into())).collect();
         value!({ "startTime": date, "spend": spend, "users": users, "models": models })
     });
-    Ok(json(StatusCode::OK, &Value::from(shown.collect::<Vec<_>>())))
+    Ok(json(StatusCode::OK, &Value::from(days.collect::<Vec<_>>())))
 }

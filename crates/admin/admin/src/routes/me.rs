@@ -2,35 +2,29 @@
 //! prices. Agents can check this before they start.
 
 use super::Admin;
+use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use super::quotas::{model_quotas_json, usage_json};
-use crate::error::{AdminError, json};
+use super::quotas::{model_quota_statuses, quota_status};
+use crate::error::AdminError;
 use crate::limits::quotas::QuotaUse;
+use admin_api::Patch;
+use admin_api::access::me::{CallerKey, CallerLimit, CallerModel, CallerUsage, LimitHolder, Me};
+use admin_api::limits::quotas::QuotaStatus;
 use axum::extract::State;
-use axum::response::Response;
 use engine::price_lookup::first_target_price;
-use http::{HeaderMap, StatusCode};
 use ledger::model::{QuotaKind, Scope, ScopeKind};
-use serde_json::{Map, Value, json as value};
 use store::format::{kind, rfc3339};
 use store::identity::{Caller, ReportSize};
-use store::identity::{
-    Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, Role, RouteGroup, TEAM_HEADER,
-};
+use store::identity::{Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, RouteGroup, TEAM_HEADER};
 use store::usage::{GroupBy, Month, ReportFilter, usage_report};
 
-pub(super) async fn me(
-    State(admin): State<Admin>,
-    who: AdminPrincipal,
-    headers: HeaderMap,
-) -> Result<Response, AdminError> {
+pub(super) async fn me(State(admin): State<Admin>, who: AdminPrincipal, input: Input) -> Outcome<Me> {
     let Some(caller) = who.caller else {
-        let shown = value!({ "key": null, "admin": true, "limits": [], "models": models(&admin, |_| true) });
-        return Ok(json(StatusCode::OK, &shown));
+        return Ok(Reply::ok(&Me { admin: true, models: models(&admin, |_| true), ..Me::default() }));
     };
-    let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let text = |name: &str| input.head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let paying = match (caller.end_user_source().and_then(text), caller.user.and_then(|_| text(TEAM_HEADER))) {
-        (Some(person), _) => admin.identity.caller_for_end_user(&caller, &person).await,
+        (Some(end_user), _) => admin.identity.caller_for_end_user(&caller, &end_user).await,
         (None, Some(team)) => admin.identity.caller_for_team(&caller, &team).await,
         (None, None) => Ok(caller),
     };
@@ -44,7 +38,7 @@ pub(super) async fn me(
         Some(user) => admin.identity.user_teams(user).await?.into_iter().map(|(_, name)| name).collect(),
         None => Vec::new(),
     };
-    let mut limits = limits_json(
+    let mut limits = caller_limits(
         &admin,
         Scope { kind: ScopeKind::Key, id },
         &caller.key_name,
@@ -56,7 +50,7 @@ pub(super) async fn me(
     for (kind, id, name) in [(ScopeKind::User, caller.user, &mut user), (ScopeKind::Team, caller.team, &mut team)] {
         let Some(id) = id else { continue };
         let owner = admin.identity.owner(kind, &OwnerRef::Id(id)).await?;
-        limits.extend(limits_json(
+        limits.extend(caller_limits(
             &admin,
             owner.scope,
             &owner.name,
@@ -65,21 +59,35 @@ pub(super) async fn me(
         ));
         *name = Some(owner.name);
     }
-    let shown = value!({
-        "key": { "name": &*caller.key_name, "prefix": &*caller.key_prefix, "expires_at": caller.expires_at.map(rfc3339) },
-        "user": user, "team": team, "teams": teams, "used": monthly_usage(&admin, &caller).await, "role": caller.role.map(Role::as_str),
-        "opens_admin_routes": caller.scopes.allows(RouteGroup::Admin),
-        "makes_keys": caller.user.is_some() && caller.scopes.allows(RouteGroup::Own), "limits": limits,
-        "models": models(&admin, |model| caller.models.allows(model)),
-    });
-    Ok(json(StatusCode::OK, &shown))
+    Ok(Reply::ok(&Me {
+        admin: false,
+        key: Some(CallerKey {
+            name: caller.key_name.to_string(),
+            prefix: caller.key_prefix.to_string(),
+            expires_at: caller.expires_at.map(rfc3339),
+        }),
+        user: or_null(user),
+        team: or_null(team),
+        teams: Some(teams),
+        role: or_null(caller.role.map(|role| role.as_str().to_owned())),
+        opens_admin_routes: Some(caller.scopes.allows(RouteGroup::Admin)),
+        makes_keys: Some(caller.user.is_some() && caller.scopes.allows(RouteGroup::Own)),
+        used: or_null(monthly_usage(&admin, &caller).await),
+        limits,
+        models: models(&admin, |model| caller.models.allows(model)),
+    }))
+}
+
+/// Returns a field that is `null`, and not omitted, if it has no value.
+fn or_null<T>(value: Option<T>) -> Patch<T> {
+    value.map_or(Patch::Clear, Patch::Set)
 }
 
 /// Returns this month's usage of the user, or of the key if it has no user, whether or not a limit applies. Returns
-/// null if the database query fails.
-async fn monthly_usage(admin: &Admin, caller: &Caller) -> Value {
+/// `None` if the database query fails.
+async fn monthly_usage(admin: &Admin, caller: &Caller) -> Option<CallerUsage> {
     let calendar = admin.quotas.calendar.clone();
-    let Some(month) = Month::from_wall_us(base::clock::wall_us(), &calendar) else { return Value::Null };
+    let month = Month::from_wall_us(base::clock::wall_us(), &calendar)?;
     let only = ReportFilter {
         user: caller.user,
         key: caller.user.is_none().then_some(caller.key_id),
@@ -90,50 +98,83 @@ async fn monthly_usage(admin: &Admin, caller: &Caller) -> Value {
             .await
             .map_err(super::usage_report::to_store_error)
     });
-    let Ok(rows) = rows.await else { return Value::Null };
-    value!({ "month": month.to_string(), "models": super::usage_report::as_json(&[GroupBy::Model], &rows) })
+    let rows = rows.await.ok()?;
+    Some(CallerUsage { month: month.to_string(), models: super::usage_report::as_json(&[GroupBy::Model], &rows) })
 }
 
 /// Returns every limit of a key, user or team, including the usage of each quota.
-fn limits_json(
+fn caller_limits(
     admin: &Admin,
     scope: Scope,
     name: &str,
     (limits, groups): (&Limits, &[ModelQuotas]),
     version: u64,
-) -> Vec<Value> {
+) -> Vec<CallerLimit> {
     let known = admin.quotas.usage(scope);
     let ledger = limits.tenant(scope, version);
-    let whose = value!({ "of": kind(scope.kind), "name": name });
-    let with = |mut shown: Value| {
-        shown["whose"] = whose.clone();
-        shown
-    };
+    let holder = || LimitHolder { of: kind(scope.kind).to_owned(), name: name.to_owned() };
     let quotas = QuotaKind::ALL.into_iter().filter(|&kind| limits.quota(kind) > 0).map(|kind| {
         let used = known.iter().find(|used| used.kind == kind).copied();
         let used = used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind));
         // Use the stored limit, because a change may not have reached the ledger yet.
-        with(usage_json(&QuotaUse { most: limits.quota(kind), soft: limits.soft_quotas.has(kind), ..used }))
+        quota_status(&QuotaUse { most: limits.quota(kind), soft: limits.soft_quotas.has(kind), ..used })
     });
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && row.get(limits) > 0);
-    let rates = rates.map(|row| with(value!({ "limit_of": row.name, "limit": row.get(limits) })));
-    quotas.chain(model_quotas_json(admin, &ledger, groups).into_iter().map(with)).chain(rates).collect()
+    let rates = rates.map(|row| CallerLimit {
+        whose: holder(),
+        limit: row.get(limits),
+        limit_of: Some(row.name.to_owned()),
+        ..CallerLimit::default()
+    });
+    let quotas = quotas.chain(model_quota_statuses(admin, &ledger, groups));
+    quotas.map(|status| quota_limit(holder(), status)).chain(rates).collect()
+}
+
+fn quota_limit(whose: LimitHolder, status: QuotaStatus) -> CallerLimit {
+    let QuotaStatus {
+        quota,
+        limit,
+        soft,
+        used,
+        pending,
+        left,
+        window,
+        used_before,
+        resets_at,
+        spent_at_this_pace,
+        models,
+        extra: _,
+    } = status;
+    CallerLimit {
+        whose,
+        limit,
+        limit_of: None,
+        quota: Some(quota),
+        models,
+        soft: Some(soft),
+        used: Some(used),
+        pending: Some(pending),
+        left: Some(left),
+        window: Some(window),
+        used_before: Some(used_before),
+        resets_at: or_null(resets_at),
+        spent_at_this_pace: or_null(spent_at_this_pace),
+    }
 }
 
 /// Returns the models that the caller can use, with their prices if they have any.
-fn models(admin: &Admin, may: impl Fn(&str) -> bool) -> Vec<Value> {
+fn models(admin: &Admin, is_allowed: impl Fn(&str) -> bool) -> Vec<CallerModel> {
     let configured = admin.app.pools.served_config();
     let aliases = configured.served.aliases.iter().map(|(alias, model)| (alias.as_str(), model.as_str()));
     let models = configured.served.pools().map(|(name, _)| (name, name)).chain(aliases);
     let per_million = |nano_usd_per_1k: u64| Dollars(nano_usd_per_1k.saturating_mul(1_000)).to_string();
-    let shown = models.filter(|(name, _)| may(name)).map(|(name, model)| {
-        let mut shown = Map::from_iter([("name".to_owned(), Value::from(name))]);
+    let models = models.filter(|(name, _)| is_allowed(name)).map(|(name, model)| {
         let price = admin.app.pools.find(model).and_then(|found| first_target_price(&*admin.app.prices, name, &found));
-        if let Some(price) = price {
-            shown.insert("input_usd_per_million".to_owned(), per_million(price.input_nano_usd_per_1k).into());
-            shown.insert("output_usd_per_million".to_owned(), per_million(price.output_nano_usd_per_1k).into());
+        CallerModel {
+            name: name.to_owned(),
+            input_usd_per_million: price.as_ref().map(|price| per_million(price.input_nano_usd_per_1k)),
+            output_usd_per_million: price.as_ref().map(|price| per_million(price.output_nano_usd_per_1k)),
         }
-        Value::Object(shown)
     });
-    shown.collect()
+    models.collect()
 }

@@ -5,6 +5,7 @@ mod advice;
 mod alerts;
 mod all_routes;
 mod audit;
+mod audit_log;
 mod authentication;
 mod batches;
 mod builtin_prices;
@@ -202,12 +203,10 @@ impl Admin {
         self.capacity.leader().with_state(|state| crate::error::require_release(what, 3, state))
     }
 
-    /// Reads the field `allowed_ips`. Nodes of earlier releases would not enforce it, so it needs a finalized upgrade.
-    fn read_allowed_ips(&self, fields: &mut fields::Fields) -> Result<Option<AllowedIps>, AdminError> {
-        if !fields.has("allowed_ips") {
-            return Ok(None);
-        }
-        let list = AllowedIps::parse(&fields.texts("allowed_ips")?);
+    /// Parses the field `allowed_ips`. Nodes of earlier releases would not enforce it, so it needs a finalized upgrade.
+    fn parse_allowed_ips(&self, entries: admin_api::Patch<Vec<String>>) -> Result<Option<AllowedIps>, AdminError> {
+        let Some(entries) = entries.into_value_or_empty() else { return Ok(None) };
+        let list = AllowedIps::parse(&entries);
         let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem))?;
         if !list.is_empty() {
             self.capacity.leader().with_state(|state| crate::error::require_release("IP allowlists", 4, state))?;

@@ -2,21 +2,19 @@
 
 mod usage_carryover;
 
-use super::fields::{Fields, PathName};
-use super::keys::{self, CreatedKeyView, KeyView, Rotation};
+use super::fields::PathName;
+use super::handler::{BodyInput, Input, Outcome, Reply};
+use super::keys::{self, Rotation};
 use super::owners::effective_team;
 use super::principal::{Action, AdminPrincipal, covers_models, is_owner_or_same};
 use super::{Admin, key_grants, member_keys};
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::error::AdminError;
+use admin_api::access::keys::{KeyRevocation, KeySettings, KeyWithSecret, RotateKeyRequest};
+use admin_api::access::me::{ChooseTeamRequest, CreatePersonalKeyRequest, PersonalKeyList, TeamChoice};
+use axum::extract::State;
 use http::StatusCode;
 use ledger::model::{Priority, ScopeKind};
-use serde_json::json as value;
 use store::identity::{Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role};
-
-/// The fields that users set on their own keys.
-const USER_FIELDS: [&str; 4] = ["name", "models", "tag", "expires_in_s"];
 
 pub(super) fn user_id(who: &AdminPrincipal) -> Result<[u8; 16], AdminError> {
     who.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
@@ -35,54 +33,49 @@ async fn current_team(admin: &Admin, who: &AdminPrincipal) -> Result<Option<Owne
     effective_team(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
 }
 
-pub(super) async fn list(State(admin): State<Admin>, who: AdminPrincipal) -> Result<Response, AdminError> {
+pub(super) async fn list(State(admin): State<Admin>, who: AdminPrincipal, _: Input) -> Outcome<PersonalKeyList> {
     let credential = who.own_key()?;
     let team = current_team(&admin, &who).await?;
     let keys = personal_keys(&admin, &who).await?;
     let is_visible = |key: &&Key| credential.is_interactive_sign_in() || key.caller.team == credential.caller.team;
-    let keys: Vec<KeyView> = keys.iter().filter(is_visible).map(KeyView::from).collect();
-    Ok(json(StatusCode::OK, &value!({ "keys": keys, "most": team.map_or(0, |team| team.members.most) })))
+    let keys = keys.iter().filter(is_visible).map(keys::view).collect();
+    Ok(Reply::ok(&PersonalKeyList { keys, most: team.map_or(0, |team| team.members.most) }))
 }
 
 pub(super) async fn create(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    if let Some(other) = fields.names().find(|name| !USER_FIELDS.contains(name)) {
-        return Err(AdminError::invalid(other, "can only be set by your team lead or an admin"));
-    }
-    let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?;
-    let mut change = keys::read_change(&admin, &who, None, &mut fields).await?;
-    fields.finish()?;
+    mut input: BodyInput<CreatePersonalKeyRequest>,
+) -> Outcome<KeyWithSecret> {
+    let CreatePersonalKeyRequest { name, models, tag, expires_in_s } =
+        input.body().await.map_err(explain_other_field)?;
+    let settings = KeySettings { models, tag, expires_in_s, ..KeySettings::default() };
+    let mut change = keys::parse_settings(&admin, &who, None, settings).await?;
     let team = current_team(&admin, &who).await?;
     let team = team.ok_or_else(|| {
         AdminError::Forbidden(
             "You must belong to a team to create API keys. Ask an admin to add you to one.".to_owned(),
         )
     })?;
-    let had = personal_keys(&admin, &who).await?.len() as u64;
-    let most = team.members.most;
-    if had >= most {
-        let problem = match most {
+    let count = personal_keys(&admin, &who).await?.len() as u64;
+    let keys_max = team.members.most;
+    if count >= keys_max {
+        let problem = match keys_max {
             0 => format!(
                 "Members of team \"{}\" cannot create their own API keys. Ask your team lead for a key.",
                 team.name
             ),
             _ => format!(
-                "Team \"{}\" allows {} per member, and you have {had}. Revoke a key before you create another.",
+                "Team \"{}\" allows {} per member, and you have {count}. Revoke a key before you create another.",
                 team.name,
-                base::format::plural(most, "API key")
+                base::format::plural(keys_max, "API key")
             ),
         };
         return Err(AdminError::Forbidden(problem));
     }
     member_keys::apply_defaults(&mut change, &team.members);
     member_keys::check_team_bounds(&admin, &team, &change)?;
-    let mut new = NewKey::named(&name);
-    keys::apply_settings(&admin, &mut new, change);
-    new.delegation = key_grants::for_new_key(&admin, &who, true);
+    let mut new = keys::new_key(&admin, &name, change, key_grants::for_new_key(&admin, &who, true));
     inherit_restrictions(&mut new, who.own_key()?)?;
     let (key, secret) = admin.identity.create_key(&new, None, &who.actor).await?;
     if let Err(error) = activate(&admin, &who, &key, &team).await {
@@ -90,7 +83,17 @@ pub(super) async fn create(
         admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &who.actor).await?;
         return Err(error);
     }
-    Ok(json(StatusCode::CREATED, &CreatedKeyView { key: secret.expose(), view: KeyView::from(&key) }))
+    Ok(Reply::with_status(StatusCode::CREATED, &keys::with_secret(keys::view(&key), secret.expose())))
+}
+
+/// Replaces the error for an unknown field, which is usually a key setting that members cannot choose.
+fn explain_other_field(error: AdminError) -> AdminError {
+    match error {
+        AdminError::Invalid { field, problem } if problem == "is not a known field" => {
+            AdminError::invalid(&field, "can only be set by your team lead or an admin")
+        }
+        other => other,
+    }
 }
 
 /// Gives a new key the user, team, models and networks of the credential that creates it.
@@ -113,13 +116,13 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
 
 /// Completes the checks that must see the new key, because several requests can create keys concurrently.
 async fn activate(admin: &Admin, who: &AdminPrincipal, key: &Key, team: &Owner) -> Result<(), AdminError> {
-    let most = team.members.most;
-    if personal_keys(admin, who).await?.len() as u64 > most {
+    let keys_max = team.members.most;
+    if personal_keys(admin, who).await?.len() as u64 > keys_max {
         return Err(AdminError::Forbidden(format!(
             "Team \"{}\" allows {} per member, and another key was created at the same time. Create keys one at a \
              time.",
             team.name,
-            base::format::plural(most, "API key")
+            base::format::plural(keys_max, "API key")
         )));
     }
     usage_carryover::carry_over(admin, who, key).await
@@ -128,13 +131,13 @@ async fn activate(admin: &Admin, who: &AdminPrincipal, key: &Key, team: &Owner) 
 pub(super) async fn rotate(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    PathName(which): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::with_name(&which))?;
+    PathName(reference): PathName,
+    input: BodyInput<RotateKeyRequest>,
+) -> Outcome<KeyWithSecret> {
+    let key = keys::find(&admin, &reference).await?;
     let default_priority = Priority(admin.default_priority);
     who.authorize(Action::RotateOwnKey(&key, default_priority))?;
-    let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), request).await?;
+    let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), input).await?;
     if let Some(response) = keys::replay_response(&admin, rotation.once.as_ref()).await? {
         return Ok(response);
     }
@@ -151,9 +154,10 @@ pub(super) async fn rotate(
 pub(super) async fn revoke(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    PathName(which): PathName,
-) -> Result<Response, AdminError> {
-    let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&which)?).await?;
+    PathName(reference): PathName,
+    _: Input,
+) -> Outcome<KeyRevocation> {
+    let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&reference)?).await?;
     who.authorize(Action::RevokeOwnKey(&key))?;
     keys::revoke_everywhere(&admin, who, key.caller.key_id, key.caller.expires_at, &hashes).await
 }
@@ -162,15 +166,13 @@ pub(super) async fn revoke(
 pub(super) async fn choose_team(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let named = fields.text("team")?.ok_or_else(|| AdminError::invalid("team", "is required"))?;
-    fields.finish()?;
+    mut input: BodyInput<ChooseTeamRequest>,
+) -> Outcome<TeamChoice> {
+    let ChooseTeamRequest { team: reference } = input.body().await?;
     who.authorize(Action::ChooseTeam)?;
     let user = user_id(&who)?;
     let teams = admin.identity.user_teams(user).await?;
-    let Some((id, name)) = teams.iter().find(|(id, name)| *name == named || hex::encode(id) == named) else {
+    let Some((id, name)) = teams.iter().find(|(id, name)| *name == reference || hex::encode(id) == reference) else {
         let names: Vec<&str> = teams.iter().map(|(_, name)| name.as_str()).collect();
         return Err(AdminError::invalid(
             "team",
@@ -203,5 +205,5 @@ pub(super) async fn choose_team(
     let version = Some(credential.versions[1]);
     let change = OwnerChange { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerChange::default() };
     let changed = admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user), &change, &who.actor).await?;
-    Ok(json(StatusCode::OK, &value!({ "user": changed.name, "team": name })))
+    Ok(Reply::ok(&TeamChoice { user: changed.name, team: name.clone() }))
 }

@@ -3,15 +3,15 @@
 
 use super::Admin;
 use super::authentication::bearer;
-use super::fields::Fields;
-use crate::error::{AdminError, json};
+use super::handler::{BodyInput, Input, Outcome, Reply};
+use crate::error::AdminError;
 use crate::oidc::SignInError;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use admin_api::JsonObject;
+use admin_api::access::sign_in::{IdentityProviderList, SignInRequest, SignOutResult, SsoSession};
+use axum::extract::State;
 use base::clock::cluster_wall_us;
 use http::StatusCode;
 use jobs::{Job, Schedule};
-use serde_json::json as value;
 use std::time::Duration;
 use store::format::rfc3339;
 use store::identity::{ConsoleSession, ExternalChange, KeyHash, LedgerView, RouteGroup, SignInSecret};
@@ -20,21 +20,12 @@ const DAY_US: u64 = 86_400_000_000;
 /// The pause before a sign-out retries the database.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) async fn list_providers(State(admin): State<Admin>) -> Response {
-    json(StatusCode::OK, &value!({ "issuers": admin.issuers.login_providers().await }))
+pub(super) async fn list_providers(State(admin): State<Admin>, _: Input) -> Outcome<IdentityProviderList> {
+    Ok(Reply::ok(&IdentityProviderList { issuers: admin.issuers.login_providers().await }))
 }
 
-pub(super) async fn complete(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let mut text = |name: &str| -> Result<String, AdminError> {
-        fields.text(name)?.ok_or_else(|| AdminError::invalid(name, "is required"))
-    };
-    let issuer = text("issuer")?;
-    let code = text("code")?;
-    let verifier = text("verifier")?;
-    let redirect_uri = text("redirect_uri")?;
-    let nonce = text("nonce")?;
-    fields.finish()?;
+pub(super) async fn complete(State(admin): State<Admin>, mut input: BodyInput<SignInRequest>) -> Outcome<SsoSession> {
+    let SignInRequest { issuer, code, verifier, redirect_uri, nonce } = input.body().await?;
     admin.require_upgrade("SSO")?;
     let done = admin.issuers.complete_sign_in(&issuer, &code, &verifier, &redirect_uri, &nonce).await;
     let done = done.map_err(|error| match error {
@@ -45,27 +36,32 @@ pub(super) async fn complete(State(admin): State<Admin>, request: Request) -> Re
     let days = Some(done.key_expiry.days(is_upgraded)).filter(|days| *days > 0);
     let keys_expire_at =
         days.map(|days| cluster_wall_us().saturating_add(days.saturating_mul(DAY_US)).max(done.ends_at));
-    let (person, secret) = admin.identity.sign_in(&done.vouched, done.ends_at, keys_expire_at).await?;
+    let (user, secret) = admin.identity.sign_in(&done.vouched, done.ends_at, keys_expire_at).await?;
     let teams: Vec<String> =
-        admin.identity.user_teams(person.scope.id).await?.into_iter().map(|(_, name)| name).collect();
-    let shown = value!({
-        "key": secret.expose(), "user": person.name, "team": person.team_name, "role": person.role.as_str(),
-        "ends_at": rfc3339(done.ends_at), "teams": teams,
-    });
-    Ok(json(StatusCode::CREATED, &shown))
+        admin.identity.user_teams(user.scope.id).await?.into_iter().map(|(_, name)| name).collect();
+    let session = SsoSession {
+        key: secret.expose().to_owned(),
+        user: user.name,
+        team: user.team_name,
+        teams,
+        role: user.role.as_str().to_owned(),
+        ends_at: rfc3339(done.ends_at),
+    };
+    Ok(Reply::with_status(StatusCode::CREATED, &session))
 }
 
 /// Revokes the presented sign-in on all nodes, with the device logins that it approved. From the console, also revokes the session's cookie.
 ///
 /// The secret itself is the only authorization, so a suspended user can sign out too. An API key is never revoked here.
-pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (head, _) = request.into_parts();
+pub(super) async fn sign_out(State(admin): State<Admin>, input: Input) -> Outcome<SignOutResult> {
+    let head = input.head;
+    let reply = |state: &str| Ok(Reply::ok(&SignOutResult { signed_out: true, device_logins: state.to_owned() }));
     let secret = bearer(&head.headers).ok_or(AdminError::Unauthorized)?;
     let hash = KeyHash::from_secret(secret);
     let session = head.extensions.get::<ConsoleSession>();
     if let Some(session) = session {
         if admin.keys.is_revoked(&session.hash.0, &[]) {
-            return Ok(json(StatusCode::OK, &value!({ "signed_out": true, "device_logins": "none" })));
+            return reply("none");
         }
         admin.keys.sign_out(&[session.hash], session.expires_at).await?;
     }
@@ -76,7 +72,7 @@ pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Re
              key revoke`.",
         )
     };
-    let programs = match revoke_sign_in(&admin, hash).await {
+    let device_logins = match revoke_sign_in(&admin, hash).await {
         Ok(true) => "revoked",
         Ok(false) if session.is_some() => "none",
         Ok(false) => return Err(not_a_sign_in()),
@@ -106,7 +102,7 @@ pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Re
         }
         Err(error) => return Err(error),
     };
-    Ok(json(StatusCode::OK, &value!({ "signed_out": true, "device_logins": programs })))
+    reply(device_logins)
 }
 
 /// Revokes the sign-in that has this secret, and its device logins. Returns false if no sign-in has it.
@@ -122,10 +118,8 @@ async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError
         admin.identity.drop_revoked();
         let target_name = format!("user:{}", hex::encode(user));
         let action = "user.sign_out".to_owned();
-        admin
-            .identity
-            .record_audit(ExternalChange { actor, action, target_kind: "user", target_name, detail: value!({}) })
-            .await;
+        let detail = JsonObject::new().into();
+        admin.identity.record_audit(ExternalChange { actor, action, target_kind: "user", target_name, detail }).await;
     }
     Ok(true)
 }

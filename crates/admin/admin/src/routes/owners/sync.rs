@@ -3,25 +3,31 @@
 //! An object from another gateway is identified by its ID in that gateway. Only the fields that changed there since the
 //! last import are applied, so local changes are preserved.
 
-use super::{UserFields, authorize_role_grant, profile, to_json};
-use crate::error::{AdminError, json};
-use crate::routes::Admin;
-use crate::routes::fields::Fields;
-use crate::routes::keys::{self, KeyView};
+use super::authorize_role_grant;
+use super::settings::{parse_owner_settings, parse_user_settings};
+use super::view::{team_view, user_view};
+use crate::error::AdminError;
+use crate::routes::handler::{BodyInput, Outcome, Reply};
+use crate::routes::limit_fields::parse_dollars;
 use crate::routes::period::instant;
-use crate::routes::permissions;
 use crate::routes::principal::AdminPrincipal;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::routes::validation::parse;
+use crate::routes::{Admin, keys, permissions};
+use admin_api::access::sync::{
+    MissingKey, PreviousSecret, SyncChange, SyncKey, SyncKeySecrets, SyncRequest, SyncResult, SyncStep, SyncTeam,
+    SyncUser,
+};
+use admin_api::{Dollars, JsonObject, Row};
+use axum::extract::State;
 use gateway_config::calendar::Calendar;
-use http::StatusCode;
 use ledger::model::ScopeKind;
-use serde_json::{Map, Value, json as value};
+use serde::Serialize;
+use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use store::format::rfc3339;
 use store::identity::{
-    ImportEntry, ImportedKey, ImportedOwner, Key, KeyChange, KeyHash, ListPage, MemberKeysChange, Owner, OwnerChange,
-    PAGE_SIZE, Role, Source, StoreError, hashed_origin,
+    ImportEntry, ImportedKey, ImportedOwner, Key, KeyChange, KeyHash, ListPage, Owner, OwnerChange, PAGE_SIZE, Role,
+    Source, StoreError, hashed_origin,
 };
 
 /// The maximum body size, which is enough for a hundred thousand users with their keys.
@@ -33,51 +39,51 @@ const DISPLAY_CHARS_MAX: usize = 24;
 pub(in crate::routes) async fn sync(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
-    let from = fields.text("from")?.unwrap_or_default();
-    let teams = fields.objects("teams")?;
-    let users = fields.objects("users")?;
-    let keys = fields.objects("keys")?;
-    let suspend_missing = fields.flag("suspend_missing")?;
-    let dry_run = fields.flag("dry_run")?;
-    fields.finish()?;
+    mut input: BodyInput<SyncRequest>,
+) -> Outcome<SyncResult> {
+    let SyncRequest { from, teams, users, keys, suspend_missing, dry_run } = input.large_body(BODY_MAX).await?;
     if !keys.is_empty() {
         who.require_root("Only a root_admin can import API keys.")?;
     }
     let mut sync = SyncPlanner {
         admin: &admin,
         who: &who,
-        from,
+        from: from.unwrap_or_default(),
         steps: Vec::new(),
         taken: Vec::new(),
         ids: HashMap::new(),
         removed: HashSet::new(),
     };
-    for (kind, rows) in [(ScopeKind::Team, teams), (ScopeKind::User, users)] {
-        sync.owners(kind, rows, suspend_missing).await?;
-    }
-    let missing = sync.keys(keys).await?;
+    sync.owners(ScopeKind::Team, teams, suspend_missing).await?;
+    sync.owners(ScopeKind::User, users, suspend_missing).await?;
+    let missing_keys = sync.keys(keys).await?;
     let SyncPlanner { mut steps, taken, .. } = sync;
-    let has_wrong = steps.iter().any(|step| step.why.is_some() && step.did == "refuse");
-    let is_meant = !dry_run && !has_wrong;
+    let has_errors = steps.iter().any(|step| step.why.is_some() && step.did == "refuse");
+    let should_apply = !dry_run && !has_errors;
     let (places, taken): (Vec<usize>, Vec<ImportEntry>) = taken.into_iter().unzip();
-    let refused = admin.identity.import(&taken, is_meant, &who.actor).await?;
-    let is_done = is_meant && refused.is_empty();
+    let refused = admin.identity.import(&taken, should_apply, &who.actor).await?;
+    let is_done = should_apply && refused.is_empty();
     for (at, error) in refused {
         let step = &mut steps[places[at]];
         (step.did, step.why) = ("refuse", Some(AdminError::from(error).to_string()));
     }
-    let count = |did: &str| steps.iter().filter(|step| step.did == did).count();
-    let body = value!({
-        "done": is_done, "made": count("make"), "changed": count("change"), "suspended": count("suspend"),
-        "same": count("same"), "refused": count("refuse"), "missing_keys": missing,
-        "skipped": steps.iter().filter(|step| step.did == "same" && step.why.is_some()).map(RowOutcome::to_json).collect::<Vec<_>>(),
-        "steps": steps.iter().filter(|step| step.did != "same").map(RowOutcome::to_json).collect::<Vec<_>>(),
-    });
-    Ok(json(StatusCode::OK, &body))
+    let count = |action: &str| steps.iter().filter(|step| step.did == action).count() as u64;
+    let is_skipped = |step: &&RowOutcome| step.did == "same" && step.why.is_some();
+    Ok(Reply::ok(&SyncResult {
+        done: is_done,
+        made: count("make"),
+        changed: count("change"),
+        suspended: count("suspend"),
+        same: count("same"),
+        refused: count("refuse"),
+        missing_keys,
+        skipped: steps.iter().filter(is_skipped).map(RowOutcome::view).collect(),
+        steps: steps.iter().filter(|step| step.did != "same").map(RowOutcome::view).collect(),
+    }))
 }
+
+/// The old and new value of each changed field.
+type FieldChanges = BTreeMap<String, [Value; 2]>;
 
 /// The outcome for one row.
 #[derive(Debug)]
@@ -86,8 +92,7 @@ struct RowOutcome {
     at: Option<usize>,
     name: String,
     did: &'static str,
-    /// The old and new value of each changed field.
-    changes: BTreeMap<String, [Value; 2]>,
+    changes: FieldChanges,
     why: Option<String>,
 }
 
@@ -97,12 +102,16 @@ impl RowOutcome {
         Self { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: Some(why.to_owned()) }
     }
 
-    fn to_json(&self) -> Value {
-        let changes = self.changes.iter().map(|(field, [was, now])| value!({ "field": field, "was": was, "now": now }));
-        value!({
-            "kind": self.kind, "at": self.at, "name": self.name, "did": self.did, "changes": changes.collect::<Vec<_>>(),
-            "why": self.why,
-        })
+    fn view(&self) -> SyncStep {
+        let changes = self.changes.clone().into_iter().map(|(field, [was, now])| SyncChange { field, was, now });
+        SyncStep {
+            kind: self.kind.to_owned(),
+            at: self.at,
+            name: self.name.clone(),
+            did: self.did.to_owned(),
+            changes: changes.collect(),
+            why: self.why.clone(),
+        }
     }
 }
 
@@ -120,17 +129,17 @@ struct SyncPlanner<'a> {
     removed: HashSet<(ScopeKind, String)>,
 }
 
-/// An input row and its origin.
-struct Row {
+/// An input row and its origin. Its fields are compared as JSON, and only those that differ are validated.
+struct SourceRow {
     /// The row's identifier in the source.
     origin: Option<String>,
     /// The row's original fields, as JSON text.
-    said: String,
-    fields: Map<String, Value>,
+    original: String,
+    fields: JsonObject,
 }
 
 impl SyncPlanner<'_> {
-    async fn owners(&mut self, kind: ScopeKind, rows: Vec<Fields>, suspend_missing: bool) -> Result<(), AdminError> {
+    async fn owners<T>(&mut self, kind: ScopeKind, rows: Vec<Row<T>>, suspend_missing: bool) -> Result<(), AdminError> {
         if rows.is_empty() && self.from.is_empty() {
             return Ok(());
         }
@@ -142,8 +151,8 @@ impl SyncPlanner<'_> {
             known.iter().filter_map(|owner| Some((owner.email.as_deref()?, owner))).collect();
         let removed = self.admin.identity.removed_origins(kind).await?;
         let mut met = HashSet::new();
-        for (at, fields) in rows.into_iter().enumerate() {
-            let row = self.row(fields);
+        for (at, row) in rows.into_iter().enumerate() {
+            let row = self.row(row.fields);
             let text = |field: &str| row.fields.get(field).and_then(Value::as_str).unwrap_or_default();
             let name = text("name").to_owned();
             let email = text("email").to_lowercase();
@@ -178,7 +187,7 @@ impl SyncPlanner<'_> {
             } else {
                 self.owner(kind, &row, found).await
             };
-            let source = row.origin.map(|origin| Source { origin, said: row.said });
+            let source = row.origin.map(|origin| Source { origin, said: row.original });
             let is_new = found.is_none();
             let planned = read.map(|(change, changes)| (ImportedOwner { kind, id, is_new, change, source }, changes));
             self.record_owner(kind, at, name, planned)?;
@@ -196,7 +205,7 @@ impl SyncPlanner<'_> {
         kind: ScopeKind,
         at: usize,
         name: String,
-        planned: Result<(ImportedOwner, BTreeMap<String, [Value; 2]>), AdminError>,
+        planned: Result<(ImportedOwner, FieldChanges), AdminError>,
     ) -> Result<(), AdminError> {
         let kind = store::format::kind(kind);
         let mut step = RowOutcome { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
@@ -252,33 +261,34 @@ impl SyncPlanner<'_> {
     }
 
     /// Splits a row into its origin and its fields.
-    fn row(&self, fields: Fields) -> Row {
-        let mut fields: Map<String, Value> = fields.into_members().into_iter().collect();
+    fn row(&self, mut fields: JsonObject) -> SourceRow {
         let id = fields.remove("id").and_then(|id| id.as_str().map(str::to_owned)).filter(|_| !self.from.is_empty());
-        let said = Value::Object(fields.clone()).to_string();
+        let original = Value::Object(fields.clone()).to_string();
         // Amounts are stored in nano-USD.
         let dollars: Vec<String> =
             fields.keys().filter(|name| name.ends_with("_usd") && !name.ends_with("_nano_usd")).cloned().collect();
         for name in dollars {
-            let mut one = Fields::from_object([(name.clone(), fields[&name].clone())].into_iter().collect());
-            if let Ok(Some(nano)) = one.dollars(&name) {
+            if let Ok(nano) = parse_dollars(&name, &Dollars(fields[&name].clone())) {
                 fields.remove(&name);
                 fields.insert(name.replace("_usd", "_nano_usd"), nano.into());
             }
         }
-        Row { origin: id.map(|id| format!("{}:{id}", self.from)), said, fields }
+        SourceRow { origin: id.map(|id| format!("{}:{id}", self.from)), original, fields }
     }
 
     /// Returns the change that a row requests for a user or team, and the fields that differ from the current values.
     async fn owner(
         &self,
         kind: ScopeKind,
-        row: &Row,
+        row: &SourceRow,
         found: Option<&Owner>,
-    ) -> Result<(OwnerChange, BTreeMap<String, [Value; 2]>), AdminError> {
-        let now = found.map(to_json).unwrap_or_default();
+    ) -> Result<(OwnerChange, FieldChanges), AdminError> {
+        let current = match kind {
+            ScopeKind::Team => to_json(found.map(team_view)),
+            _ => to_json(found.map(user_view)),
+        };
         let (mut left, mut changes) =
-            differences(row, found.and_then(|owner| owner.source.as_ref()), &now, self.admin.calendar());
+            differences(row, found.and_then(|owner| owner.source.as_ref()), &current, self.admin.calendar());
         if self.refers_to_removed(&left, "team", ScopeKind::Team) {
             // Without its team, a new user's keys would have no budget.
             left.remove("team");
@@ -287,18 +297,11 @@ impl SyncPlanner<'_> {
         }
         // A team from the same import cannot be looked up by name yet.
         let team = self.take_id(&mut left, "team", ScopeKind::Team);
-        let mut fields = Fields::from_object(left);
-        let name = fields.text("name")?;
-        if found.is_none() && name.as_deref().is_none_or(str::is_empty) {
+        let mut change = self.parse_owner(kind, left).await?;
+        if found.is_none() && change.name.as_deref().is_none_or(str::is_empty) {
             return Err(AdminError::invalid("name", "is required"));
         }
-        let person = UserFields::read(self.admin, kind, &mut fields).await?;
-        let profile = profile(&mut fields)?;
-        let suspended = fields.optional_bool("suspended")?;
-        let tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
-        let limits = fields.limits()?;
-        fields.finish()?;
-        if let Some(role) = person.role.filter(|role| *role != Role::GatewayUser) {
+        if let Some(role) = change.role.filter(|role| *role != Role::GatewayUser) {
             authorize_role_grant(self.admin, self.who, role)?;
         }
         if let Some(owner) = found.filter(|_| !changes.is_empty()) {
@@ -309,35 +312,30 @@ impl SyncPlanner<'_> {
         {
             changes.remove("team");
         }
-        let team = team.map(Some).or(person.team.flatten().map(Some)).or(person.team.and(Some(None)));
-        let change = OwnerChange {
-            keeps_teams: false,
-            name,
-            email: person.email,
-            role: person.role,
-            members: MemberKeysChange::default(),
-            regions: None,
-            allowed_ips: None,
-            team,
-            limits,
-            tag,
-            profile,
-            suspended,
-            version: None,
-        };
+        change.team = team.map(Some).or(change.team);
         if let Some(owner) = found {
             permissions::change_team_access(self.admin, self.who, owner, &change).await?;
         }
         Ok((change, changes))
     }
 
+    /// Parses the changed fields of a user or team.
+    async fn parse_owner(&self, kind: ScopeKind, fields: JsonObject) -> Result<OwnerChange, AdminError> {
+        if kind == ScopeKind::Team {
+            let SyncTeam { id: _, name, settings } = parse(fields)?;
+            return Ok(OwnerChange { name, ..parse_owner_settings(settings)? });
+        }
+        let SyncUser { id: _, name, settings } = parse(fields)?;
+        Ok(OwnerChange { name, ..parse_user_settings(self.admin, settings).await? })
+    }
+
     /// Returns whether a row's field refers to a team or a user that was removed here.
-    fn refers_to_removed(&self, fields: &Map<String, Value>, field: &str, kind: ScopeKind) -> bool {
+    fn refers_to_removed(&self, fields: &JsonObject, field: &str, kind: ScopeKind) -> bool {
         fields.get(field).and_then(Value::as_str).is_some_and(|id| self.removed.contains(&(kind, id.to_owned())))
     }
 
     /// Removes a field that refers to a team or user by its source ID, and returns the local ID.
-    fn take_id(&self, fields: &mut Map<String, Value>, field: &str, kind: ScopeKind) -> Option<[u8; 16]> {
+    fn take_id(&self, fields: &mut JsonObject, field: &str, kind: ScopeKind) -> Option<[u8; 16]> {
         let named = fields.get(field)?.as_str()?.to_owned();
         let id = *self.ids.get(&(kind, named))?;
         fields.remove(field);
@@ -345,23 +343,15 @@ impl SyncPlanner<'_> {
     }
 
     /// Imports keys. Returns the previously imported keys that no longer exist in the source.
-    async fn keys(&mut self, rows: Vec<Fields>) -> Result<Vec<Value>, AdminError> {
+    async fn keys(&mut self, rows: Vec<Row<SyncKey>>) -> Result<Vec<MissingKey>, AdminError> {
         if self.from.is_empty() {
             return Ok(Vec::new());
         }
-        let mut read = Vec::with_capacity(rows.len());
-        for mut fields in rows {
-            let hash = fields.text("sha256")?.and_then(|text| {
-                let mut hash = [0; 32];
-                hex::decode_to_slice(text, &mut hash).ok().map(|()| KeyHash(hash))
-            });
-            read.push((hash.ok_or_else(|| AdminError::invalid("sha256", "must be 64 hexadecimal digits"))?, fields));
-        }
-        let hashes: Vec<KeyHash> = read.iter().map(|(hash, _)| *hash).collect();
+        let rows = rows.into_iter().map(|row| KeyRow::parse(row, self.admin.calendar()));
+        let rows = rows.collect::<Result<Vec<_>, _>>()?;
+        let hashes: Vec<KeyHash> = rows.iter().map(|row| row.hash).collect();
         let known: HashMap<KeyHash, Key> = self.admin.identity.keys_by_hash(&hashes).await?.into_iter().collect();
-        for (at, (hash, mut fields)) in read.into_iter().enumerate() {
-            let prefix: String = fields.text("shown")?.unwrap_or_default().chars().take(DISPLAY_CHARS_MAX).collect();
-            let earlier = read_earlier_secrets(self.admin, &mut fields)?;
+        for (at, KeyRow { hash, prefix, earlier, fields }) in rows.into_iter().enumerate() {
             let row = self.row(fields);
             let found = known.get(&hash);
             let name = row.fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -394,7 +384,7 @@ impl SyncPlanner<'_> {
                     step.changes = changes;
                     if step.did != "same" {
                         let id = found.map_or_else(new_id, |key| Ok(key.caller.key_id))?;
-                        let source = row.origin.map(|origin| Source { origin, said: row.said });
+                        let source = row.origin.map(|origin| Source { origin, said: row.original });
                         let secret = found.is_none().then_some((hash, prefix));
                         let key = ImportedKey { id, secret, change, earlier, source };
                         self.taken.push((place, ImportEntry::Key(Box::new(key))));
@@ -411,56 +401,70 @@ impl SyncPlanner<'_> {
         let missing = all_keys(self.admin).await?.into_iter();
         let missing =
             missing.filter(|key| self.is_same_source(key.source.as_ref()) && !met.contains(&key.caller.key_id));
-        Ok(missing.map(|key| value!({ "id": hex::encode(key.caller.key_id), "name": &*key.caller.key_name })).collect())
+        Ok(missing
+            .map(|key| MissingKey { id: hex::encode(key.caller.key_id), name: key.caller.key_name.to_string() })
+            .collect())
     }
 
-    async fn key(
-        &self,
-        row: &Row,
-        found: Option<&Key>,
-    ) -> Result<(KeyChange, BTreeMap<String, [Value; 2]>), AdminError> {
-        let now = found.map(|key| serde_json::to_value(KeyView::from(key)).unwrap_or_default()).unwrap_or_default();
+    async fn key(&self, row: &SourceRow, found: Option<&Key>) -> Result<(KeyChange, FieldChanges), AdminError> {
+        let current = to_json(found.map(keys::view));
         let (mut left, mut changes) =
-            differences(row, found.and_then(|key| key.source.as_ref()), &now, self.admin.calendar());
+            differences(row, found.and_then(|key| key.source.as_ref()), &current, self.admin.calendar());
         let team = self.take_id(&mut left, "team", ScopeKind::Team);
         let user = self.take_id(&mut left, "user", ScopeKind::User);
-        let mut fields = Fields::from_object(left);
-        let name = fields.text("name")?;
+        let SyncKey { id: _, secrets: _, name, expires_at, settings } = parse(left)?;
         // The expiry time may already have passed.
-        let ends_at = if fields.has("expires_at") {
-            Some(instant(fields.text("expires_at")?.as_deref(), "expires_at", self.admin.calendar())?)
-        } else {
-            None
-        };
-        let mut change = keys::read_change(self.admin, self.who, found, &mut fields).await?;
-        fields.finish()?;
-        (change.name, change.expires_at) = (name, ends_at.or(change.expires_at));
+        let parse_time = |text: Option<String>| instant(text.as_deref(), "expires_at", self.admin.calendar());
+        let expires_at = expires_at.into_change().map(parse_time).transpose()?;
+        let mut change = keys::parse_settings(self.admin, self.who, found, settings).await?;
+        (change.name, change.expires_at) = (name, expires_at.or(change.expires_at));
         change.team = team.map(Some).or(change.team);
         change.user = user.map(Some).or(change.user);
-        let is_so = |now: Option<[u8; 16]>, asked: Option<[u8; 16]>| found.is_some() && asked.is_some() && now == asked;
-        if is_so(found.and_then(|key| key.own_team), team) {
+        let is_unchanged = |now: Option<[u8; 16]>, requested: Option<[u8; 16]>| {
+            found.is_some() && requested.is_some() && now == requested
+        };
+        if is_unchanged(found.and_then(|key| key.own_team), team) {
             changes.remove("team");
         }
-        if is_so(found.and_then(|key| key.caller.user), user) {
+        if is_unchanged(found.and_then(|key| key.caller.user), user) {
             changes.remove("user");
         }
         Ok((change, changes))
     }
 }
 
-/// Reads the hashes of a rotated key's earlier secrets, each with its expiry time.
-fn read_earlier_secrets(admin: &Admin, fields: &mut Fields) -> Result<Vec<(KeyHash, u64)>, AdminError> {
-    let mut earlier = Vec::new();
-    for mut one in fields.objects("earlier")? {
-        let text = one.text("sha256")?.unwrap_or_default();
-        let mut hash = [0; 32];
-        if hex::decode_to_slice(text, &mut hash).is_ok() {
-            earlier.extend(
-                instant(one.text("until")?.as_deref(), "until", admin.calendar())?.map(|until| (KeyHash(hash), until)),
-            );
+/// A key's row, with its secrets separated from the fields that are compared and stored.
+struct KeyRow {
+    hash: KeyHash,
+    prefix: String,
+    /// The hashes of a rotated key's earlier secrets, each with its expiry time.
+    earlier: Vec<(KeyHash, u64)>,
+    fields: JsonObject,
+}
+
+impl KeyRow {
+    fn parse(row: Row<SyncKey>, calendar: &Calendar) -> Result<Self, AdminError> {
+        let mut fields = row.fields;
+        let secrets = ["sha256", "shown", "earlier"].into_iter().filter_map(|name| fields.remove_entry(name));
+        let SyncKeySecrets { sha256, shown: prefix, earlier: previous } = parse(secrets.collect())?;
+        let hash = parse_hash(sha256).ok_or_else(|| AdminError::invalid("sha256", "must be 64 hexadecimal digits"))?;
+        let mut earlier = Vec::new();
+        for PreviousSecret { sha256, until } in previous {
+            if let Some(hash) = parse_hash(sha256) {
+                earlier.extend(instant(until.as_deref(), "until", calendar)?.map(|until| (hash, until)));
+            }
         }
+        Ok(Self { hash, prefix: prefix.unwrap_or_default().chars().take(DISPLAY_CHARS_MAX).collect(), earlier, fields })
     }
-    Ok(earlier)
+}
+
+fn parse_hash(text: Option<String>) -> Option<KeyHash> {
+    let mut hash = [0; 32];
+    hex::decode_to_slice(text?, &mut hash).ok().map(|()| KeyHash(hash))
+}
+
+fn to_json(view: Option<impl Serialize>) -> Value {
+    serde_json::to_value(view).unwrap_or_default()
 }
 
 /// Returns whether a row matched a user only by a name that the user's team lead or the user can choose.
@@ -470,36 +474,35 @@ fn is_name_only_match(user: &Owner, email: &str) -> bool {
 
 /// Returns the fields that have changed in the source since the last import and that differ from the current values.
 fn differences(
-    row: &Row,
+    row: &SourceRow,
     source: Option<&Source>,
-    now: &Value,
+    current: &Value,
     calendar: &Calendar,
-) -> (Map<String, Value>, BTreeMap<String, [Value; 2]>) {
-    let said: Map<String, Value> =
-        source.and_then(|source| serde_json::from_str(&source.said).ok()).unwrap_or_default();
-    let money = |field: &str| field.replace("_nano_usd", "_usd");
-    let raw: Map<String, Value> = serde_json::from_str(&row.said).unwrap_or_default();
+) -> (JsonObject, FieldChanges) {
+    let previous: JsonObject = source.and_then(|source| serde_json::from_str(&source.said).ok()).unwrap_or_default();
+    let in_dollars = |field: &str| field.replace("_nano_usd", "_usd");
+    let raw: JsonObject = serde_json::from_str(&row.original).unwrap_or_default();
     let is_new = |field: &String| {
-        let was = said.get(field).or_else(|| said.get(&money(field)));
-        was.is_none() || was != raw.get(field).or_else(|| raw.get(&money(field)))
+        let was = previous.get(field).or_else(|| previous.get(&in_dollars(field)));
+        was.is_none() || was != raw.get(field).or_else(|| raw.get(&in_dollars(field)))
     };
-    let mut left = Map::new();
+    let mut left = JsonObject::new();
     let mut changes = BTreeMap::new();
     for (field, value) in row.fields.iter().filter(|(field, _)| is_new(field)) {
-        let was = if field == "suspended" { value!(!now["suspended_at"].is_null()) } else { now[field].clone() };
-        let asked = match (field.as_str(), value) {
+        let was =
+            if field == "suspended" { Value::Bool(!current["suspended_at"].is_null()) } else { current[field].clone() };
+        let requested = match (field.as_str(), value) {
             ("email", Value::String(email)) => email.to_lowercase().into(),
-            ("expires_at", Value::String(_)) => {
-                let mut one = Fields::from_object([(field.clone(), value.clone())].into_iter().collect());
-                instant(one.text(field).ok().flatten().as_deref(), field, calendar).ok().flatten().map(rfc3339).into()
+            ("expires_at", Value::String(text)) => {
+                instant(Some(text), field, calendar).ok().flatten().map(rfc3339).into()
             }
             _ => value.clone(),
         };
-        if is_unset(&was) && is_unset(&asked) || was == asked {
+        if is_unset(&was) && is_unset(&requested) || was == requested {
             continue;
         }
         left.insert(field.clone(), value.clone());
-        changes.insert(field.clone(), [was, asked]);
+        changes.insert(field.clone(), [was, requested]);
     }
     (left, changes)
 }
