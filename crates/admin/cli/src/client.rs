@@ -304,11 +304,6 @@ impl Client {
         futures_util::future::join_all(all).await
     }
 
-    /// Returns the identity and permissions of this client's key.
-    pub(super) async fn fetch_me(&self) -> Result<serde_json::Value, Failure> {
-        self.json(Call::get(&["me"])).await
-    }
-
     /// Returns a separate client for each endpoint.
     pub(super) fn per_endpoint(&self) -> impl Iterator<Item = Self> + '_ {
         self.endpoints.0.iter().map(|url| Self { endpoints: Endpoints(vec![url.clone()]), ..self.clone() })

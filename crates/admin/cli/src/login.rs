@@ -3,14 +3,17 @@
 //! Sources: RFC 8252 (loopback redirects), RFC 7636 (PKCE).
 
 use super::Context;
-use super::client::{Call, Client, Endpoints};
+use super::client::{Client, Endpoints};
 use super::failure::Failure;
-use super::output::{Output, cell};
+use super::output::{Output, list_cell, text_cell};
+use admin_api::access::me::{self, ChooseTeamRequest};
+use admin_api::access::sign_in::{self, IdentityProvider, SignInRequest, SsoSession};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::fs::OpenOptions;
@@ -46,11 +49,10 @@ pub(super) struct LoginArgs {
 
 impl LoginArgs {
     pub(super) async fn run(self, context: &Context, endpoints: &Endpoints) -> Result<(), Failure> {
-        let known: Value = context.client.json(Call::get(&["sign-in"])).await?;
-        let issuers = known["issuers"].as_array().cloned().unwrap_or_default();
-        let names: Vec<&str> = issuers.iter().filter_map(|one| one["name"].as_str()).collect();
+        let issuers = context.client.call(sign_in::LIST_PROVIDERS.request()).await?.into_inner().issuers;
+        let names: Vec<&str> = issuers.iter().map(|issuer| issuer.name.as_str()).collect();
         let issuer = match (&self.issuer, &issuers[..]) {
-            (Some(name), all) => all.iter().find(|one| one["name"] == **name),
+            (Some(name), all) => all.iter().find(|issuer| issuer.name == *name),
             (None, [one]) => Some(one),
             (None, []) => {
                 let why = "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the \
@@ -59,68 +61,52 @@ impl LoginArgs {
             }
             (None, _) => None,
         };
-        let which = || {
+        let ambiguous = || {
             Failure::Usage(format!(
                 "Choose an identity provider with `--issuer`. Available providers: {}.",
                 names.join(", ")
             ))
         };
-        let issuer = issuer.ok_or_else(which)?;
-        let text = |name: &str| issuer[name].as_str().unwrap_or_default();
-        if text("authorization_endpoint").is_empty() {
+        let issuer = issuer.ok_or_else(ambiguous)?;
+        let Some(endpoint) = issuer.authorization_endpoint.as_deref().filter(|url| !url.is_empty()) else {
             return Err(Failure::Unhealthy(format!(
                 "The gateway cannot reach identity provider \"{}\". Try again later.",
-                text("name")
+                issuer.name
             )));
+        };
+        let body = self.browser_sign_in(issuer, endpoint).await?;
+        let mut session = context.client.call(sign_in::SIGN_IN.with_body(&body)).await?.into_inner();
+        store_sign_in(endpoints, Some(&session))?;
+        if let Some(team) = self.team {
+            let client = Client::new(endpoints.clone(), Some(session.key.clone()), Duration::from_secs(10))?;
+            let choice = client.call(me::CHOOSE_TEAM.with_body(&ChooseTeamRequest { team })).await?;
+            session.team = Some(choice.into_inner().team);
         }
-        let body = self.browser_sign_in(issuer).await?;
-        let mut signed_in: Value = context.client.json(Call::post(&["sign-in"], &body)).await?;
-        store_sign_in(endpoints, Some(&signed_in))?;
-        let key = signed_in.as_object_mut().and_then(|all| all.remove("key")).unwrap_or_default();
-        if let Some(team) = &self.team {
-            let client = Client::new(endpoints.clone(), key.as_str().map(str::to_owned), Duration::from_secs(10))?;
-            let mut chosen: Value = client.json(Call::post(&["me", "team"], &json!({ "team": team }))).await?;
-            signed_in["team"] = chosen["team"].take();
-        }
-        context.output.show(&signed_in, |shown| {
-            let team = shown["team"].as_str().map_or_else(String::new, |team| format!(", team {team}"));
-            let others = match shown["teams"].get(1) {
-                Some(_) => {
-                    format!(
-                        "\nYour teams: {}. To bill a different team, run `gateway me team NAME`.",
-                        cell(&shown["teams"])
-                    )
-                }
-                None => String::new(),
-            };
-            let user = cell(&shown["user"]);
-            let until = cell(&shown["ends_at"]);
-            format!("Signed in as {user}{team} until {until}. Run `gateway me` to see your limits and usage.{others}")
-        })
+        let SsoSession { key: _, user, team, teams, role, ends_at } = session;
+        context.output.show(&LoginReport { user, team, teams, role, ends_at }, render)
     }
 
     /// Signs the user in with an issuer, and returns the data that the gateway needs to complete the sign-in.
-    async fn browser_sign_in(&self, issuer: &Value) -> Result<Value, Failure> {
-        let text = |name: &str| issuer[name].as_str().unwrap_or_default();
+    async fn browser_sign_in(&self, issuer: &IdentityProvider, endpoint: &str) -> Result<SignInRequest, Failure> {
         let listener = TcpListener::bind(("127.0.0.1", self.port)).await.map_err(Failure::io)?;
         let redirect_uri = format!("http://127.0.0.1:{}/", listener.local_addr().map_err(Failure::io)?.port());
         let [state, nonce, verifier] = [random()?, random()?, random()?];
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier));
-        let asked = [
+        let parameters = [
             ("response_type", "code"),
-            ("client_id", text("client_id")),
+            ("client_id", &issuer.client_id),
             ("redirect_uri", &redirect_uri),
-            ("scope", text("scope")),
+            ("scope", &issuer.scope),
             ("state", &state),
             ("nonce", &nonce),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ];
-        let written = |value: &str| utf8_percent_encode(value, NON_ALPHANUMERIC).to_string();
-        let asked: Vec<String> = asked.into_iter().map(|(name, value)| format!("{name}={}", written(value))).collect();
-        let endpoint = text("authorization_endpoint");
-        let address = format!("{endpoint}{}{}", if endpoint.contains('?') { '&' } else { '?' }, asked.join("&"));
-        let answer = if self.no_browser {
+        let encode = |value: &str| utf8_percent_encode(value, NON_ALPHANUMERIC).to_string();
+        let parameters: Vec<String> =
+            parameters.into_iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
+        let address = format!("{endpoint}{}{}", if endpoint.contains('?') { '&' } else { '?' }, parameters.join("&"));
+        let redirect = if self.no_browser {
             prompt_redirect_url(&address).await?
         } else {
             print_message(&format!(
@@ -128,12 +114,12 @@ impl LoginArgs {
             ))?;
             // If no browser opens, the user can still use the URL printed above.
             let _ = open::that_detached(&address);
-            let answered = tokio::time::timeout(SIGN_IN_TIMEOUT, wait_for_callback(&listener));
-            answered.await.unwrap_or_else(|_| {
+            let callback = tokio::time::timeout(SIGN_IN_TIMEOUT, wait_for_callback(&listener));
+            callback.await.unwrap_or_else(|_| {
                 Err(Failure::Refused("Sign-in timed out after 15 minutes. Run `gateway login` again.".to_owned()))
             })?
         };
-        let query = answer.split_once('?').map_or(answer.as_str(), |(_, query)| query);
+        let query = redirect.split_once('?').map_or(redirect.as_str(), |(_, query)| query);
         let parameter = |name: &str| base::query::get(query, name).map(String::from);
         if parameter("state").as_deref() != Some(&*state) {
             return Err(Failure::Refused(
@@ -144,14 +130,35 @@ impl LoginArgs {
             let why = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
             Failure::NotAllowed(format!(
                 "Identity provider \"{}\" rejected the sign-in: {}.",
-                text("name"),
+                issuer.name,
                 why.trim_end_matches('.')
             ))
         })?;
-        Ok(
-            json!({ "issuer": text("name"), "code": code, "verifier": verifier, "redirect_uri": redirect_uri, "nonce": nonce }),
-        )
+        Ok(SignInRequest { issuer: issuer.name.clone(), code, verifier, redirect_uri, nonce })
     }
+}
+
+/// The output of `gateway login`, which omits the session's secret.
+#[derive(Serialize)]
+struct LoginReport {
+    user: String,
+    team: Option<String>,
+    teams: Vec<String>,
+    role: String,
+    ends_at: String,
+}
+
+fn render(report: &LoginReport) -> String {
+    let team = report.team.as_ref().map_or_else(String::new, |team| format!(", team {team}"));
+    let others = match report.teams.len() {
+        0 | 1 => String::new(),
+        _ => {
+            format!("\nYour teams: {}. To bill a different team, run `gateway me team NAME`.", list_cell(&report.teams))
+        }
+    };
+    let user = text_cell(report.user.as_str());
+    let until = text_cell(report.ends_at.as_str());
+    format!("Signed in as {user}{team} until {until}. Run `gateway me` to see your limits and usage.{others}")
 }
 
 /// Revokes this machine's sign-in and deletes it. It is deleted even if the gateway is unreachable, because the machine can be shared.
@@ -162,7 +169,7 @@ pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Ou
         return output.show(&json!({ "signed_out": false }), |_| "You are not signed in.".to_owned());
     };
     let client = Client::new(endpoints.clone(), Some(key), timeout)?;
-    let response: Value = client.json(Call::delete(&["sign-in"])).await.map_err(|failure| {
+    let response = client.call(sign_in::SIGN_OUT.request()).await.map_err(|failure| {
         Failure::OutcomeUnknown(format!(
             "Your credentials were deleted from this machine, but the gateway did not confirm that they are \
              revoked. If they may have been copied, ask an admin to revoke your sign-in key. Cause: {failure}"
@@ -188,15 +195,17 @@ fn read_sign_ins() -> Option<Map<String, Value>> {
     serde_json::from_slice(&std::fs::read(sign_ins_path()?).ok()?).ok()
 }
 
-fn store_sign_in(endpoints: &Endpoints, signed_in: Option<&Value>) -> Result<(), Failure> {
+fn store_sign_in(endpoints: &Endpoints, session: Option<&SsoSession>) -> Result<(), Failure> {
     let place = sign_ins_path().ok_or_else(|| {
         Failure::Refused(
             "Cannot save your sign-in because no home directory was found. Set `HOME` and try again.".to_owned(),
         )
     })?;
     let mut all = read_sign_ins().unwrap_or_default();
-    match signed_in {
-        Some(one) => drop(all.insert(endpoints.display(), json!({ "key": one["key"], "ends_at": one["ends_at"] }))),
+    match session {
+        Some(session) => {
+            drop(all.insert(endpoints.display(), json!({ "key": session.key, "ends_at": session.ends_at })))
+        }
         None => drop(all.remove(&endpoints.display())),
     }
     if let Some(folder) = place.parent() {

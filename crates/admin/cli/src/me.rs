@@ -1,13 +1,17 @@
 //! `gateway me`: shows the holder of a key its permissions, usage and remaining quota.
 
 use super::Context;
-use super::client::Call;
-use super::describe::{amount, label, models_suffix, render_fields};
+use super::describe::{amount, label, render_fields};
 use super::failure::Failure;
 use super::key::render_created;
-use super::output::{cell, table};
+use super::output::{list_cell, table, text_cell};
+use super::usage::TOTAL_COLUMNS;
+use admin_api::Patch;
+use admin_api::access::keys::RotateKeyRequest;
+use admin_api::access::me::{self, CallerLimit, ChooseTeamRequest, CreatePersonalKeyRequest, Me, PersonalKeyList};
+use admin_api::spend::usage_summary::UsageGroup;
+use base::format::plural;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -75,110 +79,106 @@ impl MeArgs {
         key.map(|key| Some(key.trim().to_owned()))
             .map_err(|error| Failure::Refused(format!("Cannot read the API key from {}: {error}.", path.display())))
     }
-}
 
-impl MeArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let client = &context.client;
-        let call = match &self.run {
-            None => {
-                let me: Value = client.fetch_me().await?;
-                return context.output.show(&me, render);
-            }
+        match self.run {
+            None => context.output.show(&client.call(me::GET.request()).await?, |me| render(me)),
             Some(MeCommand::Keys) => {
-                let keys: Value = client.json(Call::get(&["me", "keys"])).await?;
-                return context.output.show(&keys, own_keys);
+                context.output.show(&client.call(me::LIST_KEYS.request()).await?, |list| render_keys(list))
             }
             Some(MeCommand::CreateKey { name, models, tag, expires_in }) => {
-                let mut body = json!({ "name": name });
-                if !models.is_empty() {
-                    body["models"] = json!(models);
-                }
-                if let Some(tag) = tag {
-                    body["tag"] = json!(tag);
-                }
-                if let Some(span) = expires_in {
-                    body["expires_in_s"] = json!(span.as_secs());
-                }
-                let made: Value = client.json(Call::post(&["me", "keys"], &body)).await?;
-                return context.output.show(&made, render_created);
+                let body = CreatePersonalKeyRequest {
+                    name,
+                    models: if models.is_empty() { Patch::Keep } else { Patch::Set(models) },
+                    tag: Patch::set_if_some(tag),
+                    expires_in_s: Patch::set_if_some(expires_in.map(|lifetime| lifetime.as_secs())),
+                };
+                context.output.show(&client.call(me::CREATE_KEY.with_body(&body)).await?, render_created)
             }
             Some(MeCommand::RotateKey { key }) => {
-                let path = ["me", "keys", key, "rotate"];
-                let renewed: Value = client.json(Call::post(&path, &json!({}))).await?;
-                return context.output.show(&renewed, render_created);
+                let request = me::ROTATE_KEY.with_body(&RotateKeyRequest::default()).at(key);
+                context.output.show(&client.call(request).await?, render_created)
             }
             Some(MeCommand::RevokeKey { key }) => {
-                context.confirm(&format!("This permanently revokes API key \"{key}\""), key)?;
-                let ended: Value = client.json(Call::delete(&["me", "keys", key])).await?;
-                return context.output.show(&ended, render_fields);
+                context.confirm(&format!("This permanently revokes API key \"{key}\""), &key)?;
+                let revoked = client.call(me::REVOKE_KEY.request().at(key)).await?;
+                context.output.show(&revoked, |revoked| render_fields(revoked.json()))
             }
-            Some(MeCommand::Team { team }) => Call::post(&["me", "team"], &json!({ "team": team })),
-        };
-        let done: Value = client.json(call).await?;
-        context.output.show(&done, render_fields)
+            Some(MeCommand::Team { team }) => {
+                let choice = client.call(me::CHOOSE_TEAM.with_body(&ChooseTeamRequest { team })).await?;
+                context.output.show(&choice, |choice| render_fields(choice.json()))
+            }
+        }
     }
 }
 
-fn own_keys(keys: &Value) -> String {
-    let rows = keys["keys"].as_array().into_iter().flatten();
-    let rows = rows.map(|key| ["name", "prefix", "created_at", "expires_at"].map(|name| cell(&key[name])));
-    let most = keys["most"].as_u64().unwrap_or(0);
-    let may = match most {
+fn render_keys(list: &PersonalKeyList) -> String {
+    let rows = list.keys.iter().map(|key| {
+        [Some(key.name.as_str()), Some(key.prefix.as_str()), Some(key.created_at.as_str()), key.expires_at.as_deref()]
+            .map(text_cell)
+    });
+    let hint = match list.most {
         0 => "You cannot create your own API keys. Ask your team lead for one.".to_owned(),
-        _ => format!(
-            "You can have up to {}. Create one with `gateway me create-key NAME`.",
-            base::format::plural(most, "API key")
-        ),
+        keys_max => {
+            format!("You can have up to {}. Create one with `gateway me create-key NAME`.", plural(keys_max, "API key"))
+        }
     };
-    format!("{}\n\n{may}", table(&["NAME", "PREFIX", "CREATED", "EXPIRES"], rows))
+    format!("{}\n\n{hint}", table(&["NAME", "PREFIX", "CREATED", "EXPIRES"], rows))
 }
 
-fn render(me: &Value) -> String {
-    let rows = |name: &str| me[name].as_array().cloned().unwrap_or_default();
-    let whose = |limit: &Value| match limit["whose"]["of"].as_str() {
-        Some("key") => "this key".to_owned(),
-        Some(of) => format!("{of} {}", cell(&limit["whose"]["name"])),
-        None => String::new(),
-    };
-    let limits = rows("limits").into_iter().map(|limit| match limit["quota"].as_str() {
-        Some(name) => {
-            let [used, left, most] = ["used", "left", "limit"].map(|field| amount(name, &limit[field]));
-            [whose(&limit), label(name) + &models_suffix(&limit), used, left, most, cell(&limit["resets_at"])]
-        }
-        None => {
-            let name = cell(&limit["limit_of"]);
-            [
-                whose(&limit),
-                label(&name),
-                "-".to_owned(),
-                "-".to_owned(),
-                amount(&name, &limit["limit"]),
-                "-".to_owned(),
-            ]
-        }
-    });
-    let limits: Vec<_> = limits.collect();
-    let models = rows("models").into_iter().map(|model| {
-        let price = |field: &str| model[field].as_str().map_or_else(|| "unknown".to_owned(), str::to_owned);
-        [cell(&model["name"]), price("input_usd_per_million"), price("output_usd_per_million")]
-    });
-    let models = table(&["MODEL", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)"], models);
-    let who = match me["key"]["name"].as_str() {
-        Some(_) => {
-            format!("API key: {}, user: {}, team: {}", cell(&me["key"]["name"]), cell(&me["user"]), cell(&me["team"]))
+fn render(me: &Me) -> String {
+    let identity = match &me.key {
+        Some(key) => {
+            format!(
+                "API key: {}, user: {}, team: {}",
+                text_cell(key.name.as_str()),
+                patch_cell(&me.user),
+                patch_cell(&me.team)
+            )
         }
         None => "You are using the admin key, which has no limits.".to_owned(),
     };
-    let limits = match limits.is_empty() {
+    let limits = match me.limits.is_empty() {
         true => "No key, user or team limits apply.".to_owned(),
-        false => table(&["APPLIES TO", "TYPE", "USED", "REMAINING", "LIMIT", "RESETS"], limits),
+        false => {
+            table(&["APPLIES TO", "TYPE", "USED", "REMAINING", "LIMIT", "RESETS"], me.limits.iter().map(limit_row))
+        }
     };
-    let used = me["used"]["models"].as_array().filter(|used| !used.is_empty()).map_or_else(String::new, |used| {
-        let columns = [("USAGE THIS MONTH", "model")].into_iter().chain(crate::usage::TOTAL_COLUMNS);
-        let (head, fields): (Vec<&str>, Vec<&str>) = columns.unzip();
-        let rows = used.iter().map(|one| fields.iter().map(|name| amount(name, &one[*name])).collect::<Vec<_>>());
-        table(&head, rows) + "\n\n"
+    let usage = match &me.used {
+        Patch::Set(usage) if !usage.models.is_empty() => render_usage(&usage.models) + "\n\n",
+        _ => String::new(),
+    };
+    let models = me.models.iter().map(|model| {
+        let price = |price: &Option<String>| price.clone().unwrap_or_else(|| "unknown".to_owned());
+        [text_cell(model.name.as_str()), price(&model.input_usd_per_million), price(&model.output_usd_per_million)]
     });
-    format!("{who}\n\n{limits}\n\n{used}{models}")
+    let models = table(&["MODEL", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)"], models);
+    format!("{identity}\n\n{limits}\n\n{usage}{models}")
+}
+
+fn limit_row(limit: &CallerLimit) -> [String; 6] {
+    let holder = match limit.whose.of.as_str() {
+        "key" => "this key".to_owned(),
+        kind => format!("{kind} {}", text_cell(limit.whose.name.as_str())),
+    };
+    let name = limit.quota.as_deref().or(limit.limit_of.as_deref()).unwrap_or_default();
+    let models = limit.models.as_deref().map(|models| format!(" for {}", list_cell(models))).unwrap_or_default();
+    let [used, left, total] = [limit.used, limit.left, Some(limit.limit)].map(|value| amount(name, &value.into()));
+    [holder, label(name) + &models, used, left, total, patch_cell(&limit.resets_at)]
+}
+
+/// Formats the usage of each model, with the same columns as a usage report.
+fn render_usage(groups: &[UsageGroup]) -> String {
+    let head: Vec<&str> = ["USAGE THIS MONTH"].into_iter().chain(TOTAL_COLUMNS.map(|(heading, _)| heading)).collect();
+    let rows = groups.iter().map(|group| {
+        let totals = serde_json::to_value(&group.totals).expect("totals are plain numbers");
+        let totals = TOTAL_COLUMNS.map(|(_, field)| amount(field, &totals[field]));
+        [text_cell(group.model.as_deref())].into_iter().chain(totals)
+    });
+    table(&head, rows)
+}
+
+fn patch_cell(text: &Patch<String>) -> String {
+    text_cell(text.clone().into_value_or_empty().as_deref())
 }

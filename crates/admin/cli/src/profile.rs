@@ -1,13 +1,13 @@
 //! `gateway profile`: manages sets of limits that keys, users and teams share.
 
 use super::Context;
-use super::client::Call;
-use super::describe::limits;
+use super::describe::limits_cell;
 use super::failure::Failure;
 use super::limits::Limits;
-use super::output::{cell, table};
+use super::output::{list_cell, table, text_cell};
+use admin_api::LimitsUpdate;
+use admin_api::access::profiles::{self, LimitProfile, SetProfileRequest};
 use clap::Subcommand;
-use serde_json::Value;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ProfileCommand {
@@ -39,35 +39,34 @@ impl ProfileCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             ProfileCommand::Set { profile, allowed_ips, limits } => {
-                let mut body = serde_json::to_value(limits).expect("limits are plain numbers");
-                if let Some(entries) = allowed_ips {
-                    body["allowed_ips"] = super::key::allowed_ips(entries);
-                }
-                let set: Value = context.client.json(Call::put(&["profiles", &profile], &body)).await?;
-                context.output.show(&set, |set| render_list(std::slice::from_ref(set)))
+                let body = SetProfileRequest {
+                    allowed_ips: super::key::allowed_ips(allowed_ips),
+                    limits: LimitsUpdate::from(&limits),
+                };
+                let profile = context.client.call(profiles::SET.with_body(&body).at(profile)).await?;
+                context.output.show(&profile, |profile| render_list(std::slice::from_ref(&**profile)))
             }
             ProfileCommand::List => {
-                let all: Value = context.client.json(Call::get(&["profiles"])).await?;
-                context.output.show(&all, |all| render_list(all["profiles"].as_array().map_or(&[], Vec::as_slice)))
+                let list = context.client.call(profiles::LIST.request()).await?;
+                context.output.show(&list, |list| render_list(&list.profiles))
             }
             ProfileCommand::Delete { profile } => {
-                let removed: Value = context.client.json(Call::delete(&["profiles", &profile])).await?;
-                context.output.show(&removed, |_| format!("Deleted profile \"{profile}\"."))
+                let deleted = context.client.call(profiles::DELETE.request().at(&profile)).await?;
+                context.output.show(&deleted, |_| format!("Deleted profile \"{profile}\"."))
             }
         }
     }
 }
 
-fn render_list(profiles: &[Value]) -> String {
+fn render_list(profiles: &[LimitProfile]) -> String {
     let rows = profiles.iter().map(|profile| {
-        let count = |kind: &str| cell(&profile["had_by"][kind]);
         [
-            cell(&profile["name"]),
-            limits(profile),
-            count("keys"),
-            count("users"),
-            count("teams"),
-            cell(&profile["allowed_ips"]),
+            text_cell(profile.name.as_str()),
+            limits_cell(&profile.limits),
+            profile.had_by.keys.to_string(),
+            profile.had_by.users.to_string(),
+            profile.had_by.teams.to_string(),
+            list_cell(&profile.allowed_ips),
         ]
     });
     table(&["PROFILE", "LIMITS", "KEYS", "USERS", "TEAMS", "ALLOWED IPS"], rows)

@@ -1,7 +1,6 @@
 //! The name argument of `create` commands.
 
 use clap::Args;
-use serde::{Serialize, Serializer};
 
 /// The name of a new key, user or team. It is positional; the hidden `--name` keeps existing scripts working.
 #[derive(Debug, Args)]
@@ -18,11 +17,5 @@ impl NewName {
     /// Returns the name, whichever way it was given.
     pub(crate) fn as_str(&self) -> &str {
         self.name.as_deref().or(self.name_option.as_deref()).unwrap_or_default()
-    }
-}
-
-impl Serialize for NewName {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
     }
 }

@@ -44,16 +44,15 @@ fn a_new_name_is_positional_or_follows_the_former_flag() {
         let Ok(TopLevelCommand::Key { run: KeyCommand::Create(key) }) = parse(&format!("key {arguments}")) else {
             panic!("key {arguments}")
         };
-        assert_eq!(serde_json::to_value(key).unwrap(), json!({ "name": "app" }));
+        assert_eq!(serde_json::to_value(key.into_request()).unwrap(), json!({ "name": "app" }));
         let Ok(TopLevelCommand::User { run: UserCommand::Create(user) }) = parse(&format!("user {arguments}")) else {
             panic!("user {arguments}")
         };
-        assert_eq!(serde_json::to_value(user).unwrap(), json!({ "name": "app" }));
-        let Ok(TopLevelCommand::Team { run: TeamCommand::Create { name, .. } }) = parse(&format!("team {arguments}"))
-        else {
+        assert_eq!(serde_json::to_value(user.into_request()).unwrap(), json!({ "name": "app" }));
+        let Ok(TopLevelCommand::Team { run: TeamCommand::Create(team) }) = parse(&format!("team {arguments}")) else {
             panic!("team {arguments}")
         };
-        assert_eq!(name.as_str(), "app");
+        assert_eq!(serde_json::to_value(team.into_request()).unwrap(), json!({ "name": "app" }));
     }
 }
 

@@ -1,14 +1,19 @@
 //! `gateway user sync`: synchronizes users and their spend limits with a spreadsheet, which is the source of truth.
 
-use super::parse_users;
+use super::import::{RowError, UserRow, parse_users, render_errors};
 use crate::Context;
-use crate::client::Call;
+use crate::describe::{amount, label};
 use crate::failure::Failure;
-use crate::output::{cell, table};
+use crate::output::{table, text_cell};
 use crate::sheet::{self, Sheet};
+use admin_api::Patch;
+use admin_api::access::keys::{self, CreateKeyRequest, KeySettings};
+use admin_api::access::sync::{self, SyncChange, SyncRequest, SyncStep};
 use base::format::plural;
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::HashSet;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -33,26 +38,44 @@ pub(crate) struct SyncArgs {
     dry_run: bool,
 }
 
+/// The output of `gateway user sync`.
+#[derive(Serialize)]
+struct SyncReport {
+    changes: Vec<SyncStep>,
+    same: u64,
+    refused: Vec<RowError>,
+    done: bool,
+    /// The number of created keys. It is omitted from a preview, and `null` without `--keys`.
+    #[serde(skip_serializing_if = "Patch::is_keep")]
+    keys: Patch<u64>,
+}
+
 impl SyncArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let Sheet { head, rows } = sheet::read(&self.file, "name")?;
-        let (users, mut refused) = parse_users(&head, &rows);
-        let bodies: Vec<&Value> = users.iter().map(|(_, user)| user).collect();
+        let (users, mut errors) = parse_users(&head, &rows);
         let client = context.client.with_min_timeout(SYNC_TIMEOUT);
-        let body =
-            |dry_run: bool| json!({ "users": bodies, "suspend_missing": self.suspend_missing, "dry_run": dry_run });
-        let planned: Value = client.json(Call::put(&["people"], &body(true))).await?;
-        let steps = || planned["steps"].as_array().into_iter().flatten();
-        refused.extend(steps().filter(|step| step["did"] == "refuse").map(|step| {
-            let line = step["at"].as_u64().and_then(|at| users.get(usize::try_from(at).ok()?)).map(|(line, _)| **line);
-            json!({ "line": line, "name": step["name"], "why": step["why"] })
+        let request = |dry_run: bool| {
+            let users = users.iter().map(UserRow::to_request_row).collect();
+            sync::SYNC.with_body(&SyncRequest {
+                users,
+                suspend_missing: self.suspend_missing,
+                dry_run,
+                ..SyncRequest::default()
+            })
+        };
+        let plan = client.call(request(true)).await?.into_inner();
+        let (rejected, changes): (Vec<_>, Vec<_>) = plan.steps.into_iter().partition(|step| step.did == "refuse");
+        errors.extend(rejected.into_iter().map(|step| RowError {
+            line: step.at.and_then(|index| users.get(index)).map(|user| user.line),
+            name: Some(step.name),
+            why: step.why.unwrap_or_default(),
         }));
-        let changes: Vec<&Value> = steps().filter(|step| step["did"] != "refuse").collect();
-        let shown = json!({ "changes": changes, "same": planned["same"], "refused": refused, "done": false });
-        let makes_keys = self.keys.is_some() && !self.dry_run;
-        if self.dry_run || !refused.is_empty() || changes.is_empty() && !makes_keys {
-            context.output.show(&shown, preview)?;
-            return match refused.len() {
+        let change_count = changes.len() as u64;
+        let report = SyncReport { changes, same: plan.same, refused: errors, done: false, keys: Patch::Keep };
+        if self.dry_run || !report.refused.is_empty() || change_count == 0 && self.keys.is_none() {
+            context.output.show(&report, preview)?;
+            return match report.refused.len() {
                 0 => Ok(()),
                 rows => Err(Failure::Refused(format!(
                     "Nothing was changed. Fix the {} listed above and run the command again.",
@@ -60,101 +83,95 @@ impl SyncArgs {
                 ))),
             };
         }
-        if !changes.is_empty() {
-            context.output.progress(&preview(&shown))?;
-            let warning = format!("This changes the {} listed above", plural(changes.len() as u64, "user"));
-            context.confirm(&warning, &changes.len().to_string())?;
+        if change_count > 0 {
+            context.output.progress(&preview(&report))?;
+            let warning = format!("This changes the {} listed above", plural(change_count, "user"));
+            context.confirm(&warning, &change_count.to_string())?;
         }
-        let done: Value = client.json(Call::put(&["people"], &body(false))).await?;
-        let keys = match &self.keys {
-            Some(path) => Some(create_keys(context, path, &bodies).await?),
+        let result = client.call(request(false)).await?;
+        let key_count = match &self.keys {
+            Some(path) => Some(create_keys(context, path, &users).await?),
             None => None,
         };
-        let result = json!({ "changes": changes, "same": done["same"], "refused": [], "done": true, "keys": keys });
-        context.output.show(&result, |_| {
-            let keys = self.keys.as_ref().zip(keys).map(|(path, count)| {
+        let keys = key_count.map_or(Patch::Clear, Patch::Set);
+        context.output.show(&SyncReport { same: result.same, done: true, keys, ..report }, |_| {
+            let keys = self.keys.as_ref().zip(key_count).map(|(path, count)| {
                 format!(
                     "\nWrote {} to {}. Distribute the keys, then delete the file.",
-                    plural(count as u64, "API key"),
+                    plural(count, "API key"),
                     path.display()
                 )
             });
-            let count = |name: &str| cell(&done[name]);
             format!(
                 "Users: {} created, {} updated, {} suspended, {} unchanged.{}",
-                count("made"),
-                count("changed"),
-                count("suspended"),
-                count("same"),
+                result.made,
+                result.changed,
+                result.suspended,
+                result.same,
                 keys.unwrap_or_default()
             )
         })
     }
 }
 
-fn preview(shown: &Value) -> String {
-    let list = |name: &str| shown[name].as_array().cloned().unwrap_or_default();
-    let rows = list("changes").into_iter().map(|step| {
-        let changes = step["changes"].as_array().cloned().unwrap_or_default();
-        let changes =
-            changes.iter().filter(|change| change["field"] != "name" || step["did"] != "make").map(|change| {
-                let field = cell(&change["field"]);
-                let amount = |value: &Value| match value.as_u64() {
-                    Some(0) | None if !value.is_string() => "none".to_owned(),
-                    _ => crate::describe::amount(&field, value),
-                };
-                let now = amount(&change["now"]);
-                let name = crate::describe::label(&field);
-                if step["did"] == "make" {
-                    format!("{name} {now}")
-                } else {
-                    format!("{name} {} \u{2192} {now}", amount(&change["was"]))
-                }
-            });
-        let action = match step["did"].as_str() {
-            Some("make") => "create".to_owned(),
-            Some("change") => "update".to_owned(),
-            _ => cell(&step["did"]),
-        };
-        [action, cell(&step["name"]), changes.collect::<Vec<_>>().join(", ")]
-    });
+fn preview(report: &SyncReport) -> String {
     let mut parts = Vec::new();
-    let rows: Vec<_> = rows.collect();
-    if !rows.is_empty() {
-        parts.push(table(&["ACTION", "NAME", "CHANGES"], rows));
+    if !report.changes.is_empty() {
+        parts.push(table(&["ACTION", "NAME", "CHANGES"], report.changes.iter().map(render_step)));
     }
-    let refused = list("refused");
-    if !refused.is_empty() {
-        parts.push(table(
-            &["LINE", "NAME", "ERROR"],
-            refused.iter().map(|row| ["line", "name", "why"].map(|name| cell(&row[name]))),
-        ));
+    if !report.refused.is_empty() {
+        parts.push(render_errors(&report.refused));
     }
-    parts.push(format!("{} unchanged.", plural(shown["same"].as_u64().unwrap_or(0), "user")));
+    parts.push(format!("{} unchanged.", plural(report.same, "user")));
     parts.join("\n\n")
 }
 
+fn render_step(step: &SyncStep) -> [String; 3] {
+    let is_new = step.did == "make";
+    let changes = step.changes.iter().filter(|change| change.field != "name" || !is_new);
+    let changes = changes.map(|SyncChange { field, was, now }| {
+        let format = |value: &Value| match value.as_u64() {
+            Some(0) | None if !value.is_string() => "none".to_owned(),
+            _ => amount(field, value),
+        };
+        let name = label(&text_cell(field.as_str()));
+        if is_new {
+            format!("{name} {}", format(now))
+        } else {
+            format!("{name} {} \u{2192} {}", format(was), format(now))
+        }
+    });
+    let action = match step.did.as_str() {
+        "make" => "create",
+        "change" => "update",
+        other => other,
+    };
+    [text_cell(action), text_cell(step.name.as_str()), changes.collect::<Vec<_>>().join(", ")]
+}
+
 /// Creates a key for each user in the sheet who has none. Returns the number of keys created.
-async fn create_keys(context: &Context, path: &Path, people: &[&Value]) -> Result<usize, Failure> {
-    let wrong = |error: std::io::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
+async fn create_keys(context: &Context, path: &Path, users: &[UserRow]) -> Result<u64, Failure> {
+    let io_failure = |error: std::io::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
     // Create the file before any key. An existing file is rejected because other users may be able to read it.
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(wrong)?;
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(io_failure)?;
     let mut sheet = csv::Writer::from_writer(file);
-    let written = |error: csv::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
-    sheet.write_record(["name", "email", "key"]).map_err(written)?;
-    let keys = context.client.pages("keys", || Call::get(&["keys"])).await?;
-    let owners: std::collections::HashSet<&str> = keys.iter().filter_map(|key| key["user"].as_str()).collect();
-    let mut made = 0;
-    for person in people.iter().filter(|person| !owners.contains(person["name"].as_str().unwrap_or_default())) {
-        let name = cell(&person["name"]);
-        let email = person["email"].as_str().unwrap_or_default();
-        let key: Value = context.client.json(Call::post(&["keys"], &json!({ "name": name, "user": name }))).await?;
+    let csv_failure = |error: csv::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
+    sheet.write_record(["name", "email", "key"]).map_err(csv_failure)?;
+    let existing = context.client.list(keys::LIST.request()).await?;
+    let owners: HashSet<&str> = existing.iter().filter_map(|key| key.user.as_deref()).collect();
+    let mut count = 0;
+    for user in users.iter().filter(|user| !owners.contains(user.text("name").unwrap_or_default())) {
+        let name = text_cell(user.text("name"));
+        let email = user.text("email").unwrap_or_default();
+        let settings = KeySettings { user: Patch::Set(name.clone()), ..KeySettings::default() };
+        let created =
+            context.client.call(keys::CREATE.with_body(&CreateKeyRequest { name: name.clone(), settings })).await?;
         // Escape names that a spreadsheet would evaluate as formulas.
         let name = if name.starts_with(['=', '+', '-', '@']) { format!("'{name}") } else { name };
-        sheet.write_record([name.as_str(), email, key["key"].as_str().unwrap_or_default()]).map_err(written)?;
+        sheet.write_record([name.as_str(), email, created.key.as_deref().unwrap_or_default()]).map_err(csv_failure)?;
         // Each key is returned only once, so an interruption must not lose the earlier keys.
-        sheet.flush().map_err(wrong)?;
-        made += 1;
+        sheet.flush().map_err(io_failure)?;
+        count += 1;
     }
-    Ok(made)
+    Ok(count)
 }

@@ -1,0 +1,286 @@
+//! The options of `gateway key create` and `gateway key update`, and the requests that they produce.
+
+use super::{ACCESS_HEADING, NONE, NewName, clearable, day, priority};
+use crate::limits::Limits;
+use admin_api::access::keys::{self, CreateKeyRequest, KeySettings, UpdateKeyRequest};
+use admin_api::{LimitsUpdate, Patch};
+use clap::{Args, ValueEnum};
+use std::str::FromStr;
+
+const PRIORITY_HEADING: &str = "Priority options";
+const END_USERS_HEADING: &str = "End user options";
+
+/// A new key. Omitted settings get the gateway's defaults.
+#[derive(Debug, Args)]
+pub(crate) struct NewKey {
+    #[command(flatten)]
+    name: NewName,
+    /// Service tier, which sets the default priority: internal is 1 (urgent), partner is 3 (elevated), standard is 5
+    /// (normal) and external is 7 (low).
+    #[arg(long, value_enum, help_heading = PRIORITY_HEADING)]
+    tier: Option<Tier>,
+    /// Request priority, which overrides the tier's default. Use a number from 0 (highest) to 9 (lowest), or one of
+    /// these names: critical, urgent, high, elevated, above_normal, normal, below_normal, low, bulk or background.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
+    priority: Option<u8>,
+    /// Highest priority that a client can request with the X-Tokligence-Priority header.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
+    priority_ceiling: Option<u8>,
+    /// Name, ID or email address of the user who owns the key.
+    #[arg(long)]
+    user: Option<String>,
+    /// Name or ID of the team that the key belongs to [default: the user's team].
+    #[arg(long)]
+    team: Option<String>,
+    #[command(flatten)]
+    limits: Limits,
+    /// Comma-separated list of scopes (permissions): chat, embeddings, images, audio, models, admin or own. The `own`
+    /// scope lets the key create other keys for the same user. By default, a key has every scope except `admin` and
+    /// `own`.
+    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', help_heading = ACCESS_HEADING)]
+    scopes: Vec<String>,
+    /// Comma-separated list of models that the key can use. Each name can contain one `*` wildcard. Defaults to all
+    /// models.
+    #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
+    models: Vec<String>,
+    /// Default tag for requests that do not specify a tag. To group usage by tag, run `gateway usage export --by tag`.
+    #[arg(long)]
+    tag: Option<String>,
+    /// Limit profile (a reusable set of limits) to apply. To see the profiles, run `gateway profile list`.
+    #[arg(long)]
+    profile: Option<String>,
+    /// Allow requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to allow any
+    /// address.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
+    allowed_ips: Vec<String>,
+    #[command(flatten)]
+    end_users: EndUserArgs,
+    /// When the key expires, as a duration (e.g. 30d) or a date (e.g. 2027-01-31). If you specify a date, the key is
+    /// valid through the end of that day in the team's time zone.
+    #[arg(long, value_name = "DURATION|DAY", help_heading = ACCESS_HEADING)]
+    expires: Option<Expiry>,
+}
+
+/// The changes to a key. Omitted settings keep their values.
+#[derive(Debug, Args)]
+pub(crate) struct KeyUpdateArgs {
+    /// API key name, ID or prefix (the first 12 characters of the secret).
+    pub(super) key: String,
+    /// New name for the key.
+    #[arg(long)]
+    name: Option<String>,
+    /// Service tier, which sets the default priority: internal is 1 (urgent), partner is 3 (elevated), standard is 5
+    /// (normal) and external is 7 (low).
+    #[arg(long, value_enum, help_heading = PRIORITY_HEADING)]
+    tier: Option<Tier>,
+    /// Request priority: 0 (highest) to 9 (lowest), or a name such as `high`.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
+    priority: Option<u8>,
+    /// Highest priority that a client can request with the X-Tokligence-Priority header.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
+    priority_ceiling: Option<u8>,
+    /// Name, ID or email address of the user who owns the key. Pass an empty string to remove the owner.
+    #[arg(long)]
+    user: Option<String>,
+    /// Name or ID of the team that the key belongs to. Pass an empty string to inherit the user's team.
+    #[arg(long)]
+    team: Option<String>,
+    #[command(flatten)]
+    limits: Limits,
+    /// Prevent schedules from overriding the limits and priority that you set, until you update them again. By default,
+    /// your change lasts only until the next scheduled change.
+    #[arg(long)]
+    keep: bool,
+    /// Comma-separated list of scopes (permissions): chat, embeddings, images, audio, models, admin or own. The `own`
+    /// scope lets the key create other keys for the same user. Use `none` to restore the default.
+    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', help_heading = ACCESS_HEADING)]
+    scopes: Vec<String>,
+    /// Comma-separated list of models that the key can use. Each name can contain one `*` wildcard. Use `none` to allow
+    /// all models.
+    #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
+    models: Vec<String>,
+    /// Default tag for requests that do not specify a tag. Pass an empty string to remove the tag.
+    #[arg(long)]
+    tag: Option<String>,
+    /// Limit profile (a reusable set of limits) to apply. Use `none` to remove the profile and its limits.
+    #[arg(long)]
+    profile: Option<String>,
+    /// Allow requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to allow any
+    /// address.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
+    allowed_ips: Vec<String>,
+    #[command(flatten)]
+    end_users: EndUserArgs,
+    /// When the key expires, as a duration (e.g. 30d) or a date (e.g. 2027-01-31). If you specify a date, the key is
+    /// valid through the end of that day in the team's time zone. Use `none` to remove the expiration.
+    #[arg(long, value_name = "DURATION|DAY", help_heading = ACCESS_HEADING)]
+    expires: Option<Expiry>,
+    /// Update the key only if its current version matches this number. Exits with code 6 if the versions differ.
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<u64>,
+}
+
+/// The options that identify the end users behind a shared key.
+#[derive(Debug, Args)]
+struct EndUserArgs {
+    /// Request header that identifies the end user, e.g. X-OpenWebUI-User-Email. Pass `user` to read the `user` field
+    /// in the request body instead. Use `none` to stop tracking end users.
+    #[arg(long = "end-user-from", alias = "people-by", value_name = "HEADER|user", help_heading = END_USERS_HEADING)]
+    people_by: Option<String>,
+    /// Limit profile (a reusable set of limits) to apply to each new end user. Use `none` to stop applying a profile.
+    #[arg(long = "end-user-profile", alias = "people-profile", value_name = "PROFILE", help_heading = END_USERS_HEADING)]
+    people_profile: Option<String>,
+}
+
+/// A key's named class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Tier {
+    Internal,
+    Partner,
+    Standard,
+    External,
+}
+
+impl From<Tier> for keys::Tier {
+    fn from(tier: Tier) -> Self {
+        match tier {
+            Tier::Internal => Self::Internal,
+            Tier::Partner => Self::Partner,
+            Tier::Standard => Self::Standard,
+            Tier::External => Self::External,
+        }
+    }
+}
+
+/// The expiration of a key, with one variant per request field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Expiry {
+    /// The key expires after this many seconds, or never.
+    In(Option<u64>),
+    /// The key expires on this date.
+    On(String),
+}
+
+impl FromStr for Expiry {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == NONE {
+            return Ok(Self::In(None));
+        }
+        if let Ok(day) = day(text) {
+            return Ok(Self::On(day));
+        }
+        let after = humantime::parse_duration(text);
+        after
+            .map(|after| Self::In(Some(after.as_secs())))
+            .map_err(|_| "expected a duration such as 30d, or a date such as 2027-01-31".to_owned())
+    }
+}
+
+/// Returns the request fields `expires_in_s` and `expires_on`.
+fn expiry_fields(expiry: Option<Expiry>) -> (Patch<u64>, Option<String>) {
+    match expiry {
+        None => (Patch::Keep, None),
+        Some(Expiry::In(seconds)) => (seconds.map_or(Patch::Clear, Patch::Set), None),
+        Some(Expiry::On(day)) => (Patch::Keep, Some(day)),
+    }
+}
+
+/// Returns the request field for a list option, in which `none` removes the restriction.
+fn list_field(names: Vec<String>) -> Patch<Vec<String>> {
+    match names.as_slice() {
+        [] => Patch::Keep,
+        given if given.iter().all(|name| name == NONE) => Patch::Set(Vec::new()),
+        _ => Patch::Set(names),
+    }
+}
+
+impl NewKey {
+    pub(super) fn into_request(self) -> CreateKeyRequest {
+        let Self {
+            name,
+            tier,
+            priority,
+            priority_ceiling,
+            user,
+            team,
+            limits,
+            scopes,
+            models,
+            tag,
+            profile,
+            allowed_ips,
+            end_users,
+            expires,
+        } = self;
+        let EndUserArgs { people_by, people_profile } = end_users;
+        let (expires_in_s, expires_on) = expiry_fields(expires);
+        let settings = KeySettings {
+            tier: tier.map(keys::Tier::from),
+            priority,
+            priority_ceiling,
+            user: Patch::set_if_some(user),
+            team: Patch::set_if_some(team),
+            scopes: list_field(scopes),
+            models: list_field(models),
+            tag: Patch::set_if_some(tag),
+            expires_in_s,
+            expires_on,
+            profile: Patch::set_if_some(profile),
+            // `gateway key suspend` sets this field.
+            suspended: None,
+            people_by: clearable(people_by),
+            people_profile: clearable(people_profile),
+            allowed_ips: list_field(allowed_ips),
+            limits: LimitsUpdate::from(&limits),
+        };
+        CreateKeyRequest { name: name.as_str().to_owned(), settings }
+    }
+}
+
+impl KeyUpdateArgs {
+    pub(super) fn into_request(self) -> UpdateKeyRequest {
+        let Self {
+            key: _,
+            name,
+            tier,
+            priority,
+            priority_ceiling,
+            user,
+            team,
+            limits,
+            keep,
+            scopes,
+            models,
+            tag,
+            profile,
+            allowed_ips,
+            end_users,
+            expires,
+            if_version,
+        } = self;
+        let EndUserArgs { people_by, people_profile } = end_users;
+        let (expires_in_s, expires_on) = expiry_fields(expires);
+        let settings = KeySettings {
+            tier: tier.map(keys::Tier::from),
+            priority,
+            priority_ceiling,
+            user: Patch::set_if_some(user),
+            team: Patch::set_if_some(team),
+            scopes: list_field(scopes),
+            models: list_field(models),
+            tag: Patch::set_if_some(tag),
+            expires_in_s,
+            expires_on,
+            profile: clearable(profile),
+            // `gateway key suspend` sets this field.
+            suspended: None,
+            people_by: clearable(people_by),
+            people_profile: clearable(people_profile),
+            allowed_ips: list_field(allowed_ips),
+            limits: LimitsUpdate::from(&limits),
+        };
+        UpdateKeyRequest { name, version: if_version, keep, settings }
+    }
+}
