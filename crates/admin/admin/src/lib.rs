@@ -22,7 +22,6 @@ pub use doctor::cluster_findings::merge_reports;
 pub use engine::active_findings::Finding;
 pub use format::span;
 pub use limits::capacity::Capacity;
-pub use limits::time_rule_views::TimeRuleView;
 pub use reports::workbook;
 pub use routes::{
     Admin, AdminKey, Requirement, RouteRule, paths_without_rule, price_input, route_roles, route_rules, router,

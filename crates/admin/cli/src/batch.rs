@@ -9,6 +9,7 @@ use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, pairs, table};
+use admin_api::limits::batches;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -58,13 +59,13 @@ impl BatchArgs {
     }
 
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let is_of_admin = self.needs_admin();
+        let needs_admin = self.needs_admin();
         self.run.run(context).await.map_err(|failure| match failure {
-            Failure::NotAllowed(said) if !is_of_admin => {
+            Failure::NotAllowed(message) if !needs_admin => {
                 // The advice to pass the admin key does not apply to a command that uses an API key.
-                let advice = said.find("--admin-key").and_then(|at| said[..at].rfind([';', '.']));
-                let said = said[..advice.unwrap_or(said.len())].trim_end_matches('.');
-                Failure::NotAllowed(format!("{said}. Run `gateway me` to check the key in TOKLIGENCE_API_KEY."))
+                let advice = message.find("--admin-key").and_then(|at| message[..at].rfind([';', '.']));
+                let message = message[..advice.unwrap_or(message.len())].trim_end_matches('.');
+                Failure::NotAllowed(format!("{message}. Run `gateway me` to check the key in TOKLIGENCE_API_KEY."))
             }
             other => other,
         })
@@ -78,14 +79,17 @@ impl BatchCommand {
             Self::Run(args) => return args.run(context).await,
             Self::List { all_keys } => {
                 let all = if all_keys {
-                    client.pages("batches", || Call::get(&["batches"])).await?
+                    // The admin API uses the field names of OpenAI's batch object, so both are formatted as JSON values.
+                    client.list(batches::LIST.request()).await?.iter().map(|batch| batch.json().clone()).collect()
                 } else {
                     fetch_own_batches(context).await?
                 };
                 return context.output.show(&all, |all| render_list(all));
             }
             Self::Show { batch } => client.json(Call::get(&["v1", "batches", &batch])).await?,
-            Self::Cancel { batch, all_keys: true } => client.json(Call::delete(&["batches", &batch])).await?,
+            Self::Cancel { batch, all_keys: true } => {
+                client.call(batches::CANCEL.request().at(batch)).await?.json().clone()
+            }
             Self::Cancel { batch, .. } => {
                 client.json(Call::post(&["v1", "batches", &batch, "cancel"], &json!({}))).await?
             }

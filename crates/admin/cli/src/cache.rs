@@ -1,11 +1,11 @@
 //! `gateway cache`: manages response caching for keys and teams.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
+use super::output::{table, text_cell};
+use admin_api::Patch;
+use admin_api::limits::caches::{self, ResponseCache, SetCacheRequest};
 use clap::Subcommand;
-use serde_json::{Value, json};
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -47,42 +47,39 @@ impl CacheCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         // A change waits for unresponsive nodes.
         let client = context.client.with_min_timeout(context.client.timeout() + Duration::from_secs(6));
-        let shown: Value = match self {
+        let request = match self {
             Self::List => {
-                let all: Value = client.json(Call::get(&["caches"])).await?;
-                return context
-                    .output
-                    .show(&all["caches"], |all| render_list(all.as_array().map_or(&[], Vec::as_slice)));
+                let list = client.call(caches::LIST.request()).await?;
+                return context.output.show(&list.json()["caches"], |_| render_list(&list.caches));
             }
             Self::On { scope, ttl, price_percent, models } => {
-                let mut body =
-                    json!({ "ttl_s": ttl.map(|ttl| ttl.as_secs()), "price_percent": price_percent, "models": models });
-                body.as_object_mut().into_iter().for_each(|body| body.retain(|_, value| !value.is_null()));
-                client.json(Call::put(&["caches", &scope], &body)).await?
+                let ttl_s = ttl.map(|ttl| ttl.as_secs());
+                caches::SET
+                    .with_body(&SetCacheRequest { ttl_s, price_percent, models: Patch::set_if_some(models) })
+                    .at(scope)
             }
-            Self::Clear { scope } => client.json(Call::delete(&["caches", &scope, "answers"])).await?,
+            Self::Clear { scope } => caches::CLEAR.request().at(scope),
             Self::Off { scope } => {
-                let gone: Value = client.json(Call::delete(&["caches", &scope])).await?;
-                return context
-                    .output
-                    .show(&gone, |gone| format!("Disabled response caching for \"{}\".", cell(&gone["name"])));
+                let deletion = client.call(caches::DELETE.request().at(scope)).await?;
+                return context.output.show(&deletion, |deletion| {
+                    format!("Disabled response caching for \"{}\".", text_cell(deletion.name.as_str()))
+                });
             }
         };
-        context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))
+        context.output.show(&client.call(request).await?, |cache| render_list(std::slice::from_ref(&**cache)))
     }
 }
 
-fn render_list(caches: &[Value]) -> String {
+fn render_list(caches: &[ResponseCache]) -> String {
     let rows = caches.iter().map(|cache| {
-        let kind = cache["scope"].as_str().and_then(|scope| scope.split(':').next()).unwrap_or_default();
-        let models: Vec<String> = cache["models"].as_array().into_iter().flatten().map(cell).collect();
+        let kind = cache.scope.split(':').next().unwrap_or_default();
         [
-            format!("{kind}:{}", cell(&cache["name"])),
-            if models.is_empty() { "all".to_owned() } else { models.join(", ") },
-            base::format::duration(cache["ttl_s"].as_u64().unwrap_or(0).saturating_mul(1_000_000)),
-            format!("{}%", cell(&cache["price_percent"])),
-            cell(&cache["answers"]),
-            cell(&cache["begun_at"]),
+            format!("{kind}:{}", text_cell(cache.name.as_str())),
+            if cache.models.is_empty() { "all".to_owned() } else { text_cell(cache.models.join(", ").as_str()) },
+            base::format::duration(cache.ttl_s.saturating_mul(1_000_000)),
+            format!("{}%", cache.price_percent),
+            cache.answers.to_string(),
+            text_cell(cache.begun_at.as_str()),
         ]
     });
     table(&["SCOPE", "MODELS", "TTL", "HIT PRICE", "RESPONSES", "SINCE"], rows)

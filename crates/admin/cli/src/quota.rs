@@ -1,13 +1,16 @@
 //! `gateway quota`: manages daily and monthly token quotas and budgets.
 
-use super::client::Call;
-use super::describe::{amount, label};
+use super::Context;
+use super::describe::{amount, label, scope_cell};
 use super::failure::Failure;
 use super::limits::{Quotas, nano_usd, quota};
-use super::output::{cell, table};
-use super::{Context, describe};
+use super::output::{list_cell, table, text_cell};
+use admin_api::Request;
+use admin_api::limits::quotas::{
+    self, AdjustQuotaRequest, IncreaseQuotaRequest, ListQuotasQuery, QuotaListEntry, QuotaStatus, ScopeQuotas,
+    SetQuotasRequest,
+};
 use clap::Subcommand;
-use serde_json::{Value, json};
 use store::identity::LimitRow;
 
 #[derive(Debug, Subcommand)]
@@ -84,27 +87,23 @@ impl QuotaCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             QuotaCommand::Show { scope: None, near } => {
-                let scopes = context.client.pages("scopes", || Call::get(&["quotas"]).query("near", near)).await?;
-                context.output.show(&scopes, |scopes| render_list(scopes))
+                let entries =
+                    context.client.list(quotas::LIST.with_query(&ListQuotasQuery { after: None, near })).await?;
+                context.output.show(&entries, |entries| render_rows(entries.iter().flat_map(|entry| entry_rows(entry))))
             }
-            QuotaCommand::Show { scope: Some(scope), .. } => show(context, Call::get(&["quotas", &scope])).await,
-            QuotaCommand::Set { scope, quotas, models, keep } => {
-                let mut body = serde_json::to_value(quotas).expect("quotas are plain numbers");
-                if !models.is_empty() {
-                    body["models"] = models.into();
-                }
-                if keep {
-                    body["keep"] = true.into();
-                }
-                show(context, Call::put(&["quotas", &scope], &body)).await
+            QuotaCommand::Show { scope: Some(scope), .. } => show(context, quotas::GET.request().at(scope)).await,
+            QuotaCommand::Set { scope, quotas: limits, models, keep } => {
+                let body = SetQuotasRequest { limits: (&limits).into(), models, version: None, keep };
+                show(context, quotas::SET.with_body(&body).at(scope)).await
             }
             QuotaCommand::Extra { scope, usd, tokens, until, quota } => {
-                let body = json!({ "amount": usd.or(tokens), "until": until, "quota": quota.map(|row| row.name) });
-                show(context, Call::put(&["quotas", &scope, "extra"], &body)).await
+                let quota = quota.map(|row| row.name.to_owned());
+                let body = IncreaseQuotaRequest { quota, amount: usd.or(tokens), until, on_top: false };
+                show(context, quotas::INCREASE.with_body(&body).at(scope)).await
             }
             QuotaCommand::Adjust { scope, quota, by } => {
-                let body = json!({ "quota": quota.name, "delta": delta(quota, &by)? });
-                show(context, Call::post(&["quotas", &scope, "adjust"], &body)).await
+                let body = AdjustQuotaRequest { quota: quota.name.to_owned(), delta: delta(quota, &by)? };
+                show(context, quotas::ADJUST.with_body(&body).at(scope)).await
             }
         }
     }
@@ -121,37 +120,41 @@ fn delta(quota: &LimitRow, by: &str) -> Result<i64, Failure> {
     size.map(|size| sign * size).ok_or_else(wrong)
 }
 
-async fn show(context: &Context, call: Call) -> Result<(), Failure> {
-    let shown: Value = context.client.json(call).await?;
-    context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))?;
-    context.output.notes(&shown)
+async fn show(context: &Context, request: Request<ScopeQuotas>) -> Result<(), Failure> {
+    let response = context.client.call(request).await?;
+    context.output.show(&response, |response| {
+        let statuses = response.quotas.iter().chain(&response.model_quotas);
+        render_rows(statuses.map(|status| row(&response.scope, Some(&response.name), status)))
+    })?;
+    context.output.print_notes(response.notes.as_deref().unwrap_or_default())
 }
 
-fn render_list(scopes: &[Value]) -> String {
-    let mut rows = Vec::new();
-    for scope in scopes {
-        for quota in ["quotas", "model_quotas"].into_iter().filter_map(|list| scope[list].as_array()).flatten() {
-            let name = cell(&quota["quota"]);
-            let amount = |field: &str| amount(&name, &quota[field]);
-            let kind = if quota["soft"] == true { "warn" } else { "reject" };
-            let [mut limit, used, pending, left] = ["limit", "used", "pending", "left"].map(amount);
-            if quota["extra"].is_object() {
-                let extra = describe::amount(&name, &quota["extra"]["amount"]);
-                limit = format!("{limit} (includes {extra} extra until {})", cell(&quota["extra"]["until"]));
-            }
-            rows.push([
-                describe::scope(scope),
-                label(&name) + &describe::models_suffix(quota),
-                limit,
-                used,
-                pending,
-                left,
-                kind.to_owned(),
-                cell(&quota["resets_at"]),
-                cell(&quota["spent_at_this_pace"]),
-            ]);
-        }
-    }
+fn entry_rows(entry: &QuotaListEntry) -> impl Iterator<Item = [String; 9]> {
+    let statuses = entry.quotas.iter().chain(entry.model_quotas.iter().flatten());
+    statuses.map(|status| row(&entry.scope, entry.name.as_deref(), status))
+}
+
+/// Formats one quota. The scope is shown by name if the name is known.
+fn row(scope: &str, name: Option<&str>, status: &QuotaStatus) -> [String; 9] {
+    let format_amount = |value: u64| amount(&status.quota, &value.into());
+    let models = status.models.as_ref().map(|models| format!(" for {}", list_cell(models)));
+    let extra = status.extra.as_ref().map(|extra| {
+        format!(" (includes {} extra until {})", format_amount(extra.amount), text_cell(extra.until.as_str()))
+    });
+    [
+        scope_cell(scope, name),
+        label(&text_cell(status.quota.as_str())) + &models.unwrap_or_default(),
+        format_amount(status.limit) + &extra.unwrap_or_default(),
+        format_amount(status.used),
+        format_amount(status.pending),
+        format_amount(status.left),
+        if status.soft { "warn" } else { "reject" }.to_owned(),
+        text_cell(status.resets_at.as_deref()),
+        text_cell(status.spent_at_this_pace.as_deref()),
+    ]
+}
+
+fn render_rows(rows: impl Iterator<Item = [String; 9]>) -> String {
     table(
         &[
             "SCOPE",
@@ -171,6 +174,7 @@ fn render_list(scopes: &[Value]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use store::identity::quota_rows;
 
     #[test]
@@ -189,7 +193,7 @@ mod tests {
     fn budgets_are_shown_in_dollars() {
         let scope = json!({ "scope": "key:0a", "quotas": [{ "quota": "budget_nano_usd", "limit": 1_500_000_000,
             "used": 20_000_000, "pending": 0, "left": 1_480_000_000, "soft": true, "resets_at": "later" }] });
-        let text = render_list(&[scope]);
+        let text = render_rows(entry_rows(&serde_json::from_value(scope).unwrap()));
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words.contains("key:0a budget_usd $1.50 $0.02 $0.00 $1.48 warn later"), "{text}");
     }

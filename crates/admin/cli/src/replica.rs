@@ -1,11 +1,10 @@
 //! `gateway model replica`: the replicas of your own models, and which parts of a model belong to teams.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
+use super::output::{number, table, text_cell};
+use admin_api::limits::replicas::{self, ModelReplicas, ReserveCapacityRequest};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
 const BOOK_EXAMPLES: &str = "Examples:
   gateway model replica book llama --team search --percent 50 --from 22:00 --until 06:00";
@@ -66,62 +65,66 @@ impl ReplicaCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let (GuaranteeArgs { model, team, percent }, from, until) = match self {
             Self::List { model: None } => {
-                let all: Value = context.client.json(Call::get(&["replicas"])).await?;
-                return context.output.show(&all["models"], |all| {
-                    match array_items(all).map(render).collect::<Vec<_>>() {
-                        models if models.is_empty() => {
-                            "No models have replicas. To discover them, set `replicas.find` for a model.".to_owned()
-                        }
-                        models => models.join("\n\n"),
-                    }
-                });
+                let list = context.client.call(replicas::LIST.request()).await?;
+                return context.output.show(&list.json()["models"], |_| render_list(&list.models));
             }
             Self::List { model: Some(model) } => {
-                return context.output.show(&context.client.json(Call::get(&["replicas", &model])).await?, render);
+                let model = context.client.call(replicas::GET.request().at(model)).await?;
+                return context.output.show(&model, |model| render(model));
             }
             Self::Share { part } => (part, None, None),
             Self::Book { part, from, until } => (part, from, Some(until)),
             Self::Cancel { model, team, from } => (GuaranteeArgs { model, team, percent: 0 }, from, None),
         };
-        let mut body = json!({ "team": team, "percent": percent, "from": from, "until": until });
-        body.as_object_mut().into_iter().for_each(|body| body.retain(|_, value| !value.is_null()));
-        context.output.show(&context.client.json(Call::put(&["guarantees", &model], &body)).await?, render)
+        let body = ReserveCapacityRequest { team, percent: Some(percent), from, until };
+        let model = context.client.call(replicas::RESERVE.with_body(&body).at(model)).await?;
+        context.output.show(&model, |model| render(model))
     }
 }
 
-fn array_items(all: &Value) -> impl Iterator<Item = &Value> {
-    all.as_array().into_iter().flatten()
+fn render_list(models: &[ModelReplicas]) -> String {
+    if models.is_empty() {
+        return "No models have replicas. To discover them, set `replicas.find` for a model.".to_owned();
+    }
+    models.iter().map(render).collect::<Vec<_>>().join("\n\n")
 }
 
-fn render(model: &Value) -> String {
-    let [name, ready, wanted, waiting] = ["model", "ready", "wanted", "waiting"].map(|field| cell(&model[field]));
+fn render(model: &ModelReplicas) -> String {
+    let ModelReplicas { model: name, ready, wanted, waiting, problem, replicas, guarantees } = model;
+    let name = text_cell(name.as_str());
     let mut parts = vec![format!("{name}: {ready} ready, {wanted} desired; queued requests: {waiting}")];
-    if !model["problem"].is_null() {
-        parts.push(format!("The replica list may be out of date: {}", cell(&model["problem"])));
+    if let Some(problem) = problem {
+        parts.push(format!("The replica list may be out of date: {}", text_cell(problem.as_str())));
     }
-    let replicas = array_items(&model["replicas"]).map(|one| {
-        let of = |used: &str, all: &str| format!("{}/{}", cell(&one[used]), cell(&one[all]));
-        let [id, address, state, queue, ended, problem] =
-            ["id", "address", "state", "engine_waiting", "ended", "problem"].map(|field| cell(&one[field]));
-        [id, address, state, of("running", "slots"), of("kv_held_tokens", "kv_tokens"), queue, ended, problem]
-    });
-    if !model["replicas"][0].is_null() {
+    if !replicas.is_empty() {
+        let rows = replicas.iter().map(|replica| {
+            [
+                replica.id.to_string(),
+                text_cell(replica.address.as_str()),
+                text_cell(replica.state.as_str()),
+                format!("{}/{}", replica.running, replica.slots),
+                format!("{}/{}", replica.kv_held_tokens, number(replica.kv_tokens)),
+                number(replica.engine_waiting),
+                replica.ended.to_string(),
+                text_cell(replica.problem.as_deref()),
+            ]
+        });
         parts.push(table(
             &["ID", "ADDRESS", "STATE", "RUNNING", "KV TOKENS", "ENGINE QUEUE", "COMPLETED", "ERROR"],
-            replicas,
+            rows,
         ));
     }
-    let guarantees = array_items(&model["guarantees"]).map(|one| {
-        [
-            cell(&one["team"]),
-            format!("{}%", cell(&one["percent"])),
-            cell(&one["from"]),
-            cell(&one["until"]),
-            cell(&one["running"]),
-        ]
-    });
-    if !model["guarantees"][0].is_null() {
-        parts.push(format!("\n{}", table(&["TEAM", "SHARE", "FROM", "UNTIL", "RUNNING"], guarantees)));
+    if !guarantees.is_empty() {
+        let rows = guarantees.iter().map(|guarantee| {
+            [
+                text_cell(guarantee.team.as_str()),
+                format!("{}%", guarantee.percent),
+                text_cell(guarantee.from.as_deref()),
+                text_cell(guarantee.until.as_deref()),
+                guarantee.running.to_string(),
+            ]
+        });
+        parts.push(format!("\n{}", table(&["TEAM", "SHARE", "FROM", "UNTIL", "RUNNING"], rows)));
     }
     parts.join("\n")
 }

@@ -1,13 +1,15 @@
 //! `gateway session`: lists agent sessions and their budget usage, and ends sessions.
 
 use super::Context;
-use super::client::Call;
 use super::describe::amount;
 use super::failure::Failure;
 use super::limits::nano_usd;
-use super::output::{cell, table};
+use super::output::{number, table, text_cell};
+use admin_api::limits::sessions::{
+    self, AgentSession, ExtendSessionRequest, ListSessionsQuery, SessionQuery, SessionQuota,
+};
+use admin_api::{Patch, Response};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SessionCommand {
@@ -26,7 +28,7 @@ pub(super) enum SessionCommand {
                             gateway session extend nightly --budget-usd 5")]
     Extend {
         #[command(flatten)]
-        which: SessionSelector,
+        selector: SessionSelector,
         /// Amount to add to the session's budget in US dollars, e.g. 5 or 0.5.
         #[arg(long, value_name = "USD", value_parser = nano_usd)]
         budget_usd: Option<u64>,
@@ -48,49 +50,53 @@ pub(super) struct SessionSelector {
 
 impl SessionCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let client = &context.client;
-        let shown: Value = match self {
+        let request = match self {
             SessionCommand::List { key } => {
-                let sessions = list(context, key).await?;
-                return context.output.show(&sessions, |sessions| render_list(sessions));
+                let list = list(context, key).await?;
+                return context.output.show(&list, |list| render_list(list.iter().map(|session| &**session)));
             }
             SessionCommand::Show(SessionSelector { session, key }) => {
-                client.json(Call::get(&["sessions", &session]).query("key", key)).await?
+                sessions::GET.with_query(&SessionQuery { key }).at(session)
             }
             SessionCommand::Stop(SessionSelector { session, key }) => {
-                client.json(Call::delete(&["sessions", &session]).query("key", key)).await?
+                sessions::STOP.with_query(&SessionQuery { key }).at(session)
             }
-            SessionCommand::Extend { which: SessionSelector { session, key }, budget_usd, tokens } => {
-                let body = json!({ "budget_nano_usd": budget_usd, "tokens": tokens });
-                client.json(Call::put(&["sessions", &session], &body).query("key", key)).await?
+            SessionCommand::Extend { selector: SessionSelector { session, key }, budget_usd, tokens } => {
+                let body = ExtendSessionRequest { tokens, budget_nano_usd: budget_usd };
+                sessions::EXTEND.with_query_and_body(&SessionQuery { key }, &body).at(session)
             }
         };
-        context.output.show(&shown, |shown| render_list(std::slice::from_ref(shown)))
+        context.output.show(&context.client.call(request).await?, |session| render_list([&**session]))
     }
 }
 
 /// Fetches all sessions, oldest first.
-async fn list(context: &Context, key: Option<String>) -> Result<Vec<Value>, Failure> {
-    let mut all = context.client.pages("sessions", || Call::get(&["sessions"]).query("key", key.clone())).await?;
-    all.sort_by(|one, other| one["began_at"].as_str().cmp(&other["began_at"].as_str()));
+async fn list(context: &Context, key: Option<String>) -> Result<Vec<Response<AgentSession>>, Failure> {
+    let mut all = context.client.list(sessions::LIST.with_query(&ListSessionsQuery { key, after: None })).await?;
+    all.sort_by(|one, other| value(&one.began_at).cmp(&value(&other.began_at)));
     Ok(all)
 }
 
-fn render_list(sessions: &[Value]) -> String {
-    let rows = sessions.iter().map(|session| {
-        let of = |quota: &str| {
-            let [used, limit] = ["used", "limit"].map(|field| amount(quota, &session[quota][field]));
-            if session[quota].is_null() { "-".to_owned() } else { format!("{used} of {limit}") }
-        };
+/// Returns a field's value, unless the field is absent or null.
+fn value<T>(field: &Patch<T>) -> Option<&T> {
+    if let Patch::Set(value) = field { Some(value) } else { None }
+}
+
+fn render_list<'a>(sessions: impl IntoIterator<Item = &'a AgentSession>) -> String {
+    let usage = |name: &str, quota: &Patch<SessionQuota>| match value(quota) {
+        Some(quota) => format!("{} of {}", amount(name, &quota.used.into()), amount(name, &quota.limit.into())),
+        None => "-".to_owned(),
+    };
+    let rows = sessions.into_iter().map(|session| {
         [
-            cell(&session["name"]),
-            cell(&session["key"]),
-            cell(&session["state"]),
-            of("budget_nano_usd"),
-            of("tokens"),
-            cell(&session["in_flight"]),
-            cell(&session["began_at"]),
-            cell(&session["id"]),
+            text_cell(session.name.as_deref()),
+            text_cell(value(&session.key).map(String::as_str)),
+            text_cell(session.state.as_str()),
+            usage("budget_nano_usd", &session.budget_nano_usd),
+            usage("tokens", &session.tokens),
+            number(session.in_flight),
+            text_cell(value(&session.began_at).map(String::as_str)),
+            text_cell(session.id.as_str()),
         ]
     });
     table(&["SESSION", "KEY", "STATE", "SPEND", "TOKENS", "IN FLIGHT", "STARTED", "ID"], rows)
@@ -99,15 +105,16 @@ fn render_list(sessions: &[Value]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn spend_is_shown_next_to_the_budget() {
         let session = json!({ "name": "nightly", "key": "agents", "state": "open", "in_flight": 5, "id": "0a",
             "budget_nano_usd": { "used": 1_250_000_000, "limit": 5_000_000_000_u64 }, "tokens": null,
             "began_at": "2026-12-20T01:00:00Z" });
-        let text = render_list(&[session]);
+        let text = render_list([&serde_json::from_value::<AgentSession>(session).unwrap()]);
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let started = cell(&json!("2026-12-20T01:00:00Z"));
+        let started = text_cell("2026-12-20T01:00:00Z");
         assert!(words.ends_with(&format!("nightly agents open $1.25 of $5.00 - 5 {started} 0a")), "{text}");
     }
 }

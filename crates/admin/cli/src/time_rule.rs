@@ -1,13 +1,12 @@
 //! `gateway schedule`: manages limits, weights and priorities that change with the time of day.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
-use admin::TimeRuleView;
+use super::output::{cell, table, text_cell};
+use admin_api::limits::schedules::{self, Schedule, ScheduledSettings, SetScheduleRequest};
+use admin_api::{Patch, Response};
 use clap::{Args, Subcommand};
-use gateway_config::TimedSetting;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TimeRuleCommand {
@@ -65,28 +64,24 @@ fn setting(text: &str) -> Result<(String, String, Value), String> {
 }
 
 impl SetArgs {
-    fn body(&self) -> Value {
-        let mut body = json!({ "from": self.from, "to": self.to, "time_zone": self.time_zone });
-        if !self.days.is_empty() {
-            let days: Vec<&String> = self.days.iter().filter(|day| *day != "all").collect();
-            body["days"] = json!(days);
-        }
-        if !self.set.is_empty() {
-            let mut lines: Vec<TimedSetting> = Vec::new();
-            for (of, key, value) in &self.set {
-                let of = Value::from(of.as_str());
-                let line = match lines.iter().position(|line| line["of"] == of) {
-                    Some(at) => &mut lines[at],
-                    None => {
-                        lines.push(TimedSetting::from([("of".to_owned(), of)]));
-                        lines.last_mut().expect("it was just put there")
-                    }
-                };
-                line.insert(key.clone(), value.clone());
+    fn body(&self) -> SetScheduleRequest {
+        let days = self.days.iter().filter(|day| *day != "all").cloned();
+        let mut entries: Vec<ScheduledSettings> = Vec::new();
+        for (scope, key, value) in &self.set {
+            let scope = Value::from(scope.as_str());
+            let index = entries.iter().position(|entry| entry["of"] == scope).unwrap_or(entries.len());
+            if index == entries.len() {
+                entries.push(ScheduledSettings::from([("of".to_owned(), scope)]));
             }
-            body["set"] = json!(lines);
+            entries[index].insert(key.clone(), value.clone());
         }
-        body
+        SetScheduleRequest {
+            days: Patch::set_if_some((!self.days.is_empty()).then(|| days.collect())),
+            from: self.from.clone(),
+            to: self.to.clone(),
+            time_zone: self.time_zone.clone(),
+            set: Patch::set_if_some((!entries.is_empty()).then_some(entries)),
+        }
     }
 }
 
@@ -102,11 +97,11 @@ impl TimeRuleCommand {
                 context.output.show(&rules, |rules| render_upcoming(rules))
             }
             TimeRuleCommand::Set(args) => {
-                let set: TimeRuleView = client.json(Call::put(&["time-rules", &args.rule], &args.body())).await?;
+                let set = client.call(schedules::SET.with_body(&args.body()).at(&args.rule)).await?;
                 context.output.show(&set, |set| render_list(std::slice::from_ref(set)))
             }
             TimeRuleCommand::Delete { rule } => {
-                let removed: TimeRuleView = client.json(Call::delete(&["time-rules", &rule])).await?;
+                let removed = client.call(schedules::DELETE.request().at(&rule)).await?;
                 context.output.show(&removed, |removed| {
                     let again =
                         " It is still in the configuration file. Remove it there too, or it will return at the next \
@@ -119,14 +114,13 @@ impl TimeRuleCommand {
     }
 }
 
-async fn list(context: &Context) -> Result<Vec<TimeRuleView>, Failure> {
-    let mut all: Value = context.client.json(Call::get(&["time-rules"])).await?;
-    serde_json::from_value(all["time_rules"].take()).map_err(|error| {
-        Failure::Unhealthy(format!("Cannot parse the list of schedules that the gateway returned: {error}."))
-    })
+/// Fetches all schedules, each with its original JSON.
+async fn list(context: &Context) -> Result<Vec<Response<Schedule>>, Failure> {
+    let list = context.client.call(schedules::LIST.request()).await?;
+    serde_json::from_value(list.json()["time_rules"].clone()).map_err(|error| Failure::unexpected_response(&error))
 }
 
-fn render_list(rules: &[TimeRuleView]) -> String {
+fn render_list(rules: &[Response<Schedule>]) -> String {
     let rows = rules.iter().map(|view| {
         let rule = &view.rule;
         let days = if rule.days.is_empty() { "all".to_owned() } else { rule.days.join(",") };
@@ -144,9 +138,9 @@ fn render_list(rules: &[TimeRuleView]) -> String {
     table(&["SCHEDULE", "DAYS", "HOURS", "TIME ZONE", "ACTIVE", "NEXT CHANGE", "CONFIG FILE", "SETTINGS"], rows)
 }
 
-fn render_upcoming(rules: &[TimeRuleView]) -> String {
+fn render_upcoming(rules: &[Response<Schedule>]) -> String {
     let rows = rules.iter().map(|view| {
-        let at = cell(&Value::from(view.next_at.as_deref()));
+        let at = text_cell(view.next_at.as_deref());
         [at, view.name.clone(), event(view.next.as_deref().unwrap_or_default()).to_owned(), settings(&view.rule.set)]
     });
     table(&["TIME", "SCHEDULE", "EVENT", "SETTINGS"], rows)
@@ -157,16 +151,16 @@ fn event(name: &str) -> &str {
     if name == "begins" { "starts" } else { name }
 }
 
-fn format_next_event(view: &TimeRuleView) -> String {
+fn format_next_event(view: &Schedule) -> String {
     match (&view.next, &view.next_at) {
-        (Some(what), Some(at)) => format!("{} {}", event(what), cell(&Value::from(at.as_str()))),
+        (Some(what), Some(at)) => format!("{} {}", event(what), text_cell(at.as_str())),
         _ => "-".to_owned(),
     }
 }
 
 /// Formats a schedule's settings in command-line syntax.
-fn settings(lines: &[TimedSetting]) -> String {
-    let of = |line: &TimedSetting| line.get("of").map(cell).unwrap_or_default();
+fn settings(lines: &[ScheduledSettings]) -> String {
+    let of = |line: &ScheduledSettings| line.get("of").map(cell).unwrap_or_default();
     let values = lines.iter().flat_map(|line| {
         let values = line.iter().filter(|(key, _)| *key != "of");
         values.map(move |(key, value)| format!("{}.{key}={}", of(line), cell(value)))
@@ -178,6 +172,7 @@ fn settings(lines: &[TimedSetting]) -> String {
 mod tests {
     use super::*;
     use clap::Parser;
+    use serde_json::json;
 
     #[derive(Parser)]
     struct RuleTestCli {
@@ -192,13 +187,13 @@ mod tests {
         let TimeRuleCommand::Set(args) = RuleTestCli::try_parse_from(line.split_whitespace()).unwrap().run else {
             panic!("not set")
         };
-        let body = args.body();
+        let body = json!(args.body());
         let set = json!([
             { "of": "gpt-4.1", "max_rpm": 600, "max_concurrent": 8 },
             { "of": "key:batch", "budget_usd": "2.5" },
         ]);
         assert_eq!((&body["set"], &body["days"], &body["time_zone"]), (&set, &json!(["mon-thu", "sun"]), &Value::Null));
-        let shown = settings(&serde_json::from_value::<Vec<TimedSetting>>(set).unwrap());
+        let shown = settings(&serde_json::from_value::<Vec<ScheduledSettings>>(set).unwrap());
         assert_eq!(shown, "gpt-4.1.max_concurrent=8 gpt-4.1.max_rpm=600 key:batch.budget_usd=2.5");
         for wrong in ["gpt-4", "max_rpm=5", ".max_rpm=5", "gpt-4.=5"] {
             assert!(setting(wrong).is_err(), "{wrong}");
@@ -207,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_rule_is_formatted_as_one_line() {
-        let view: TimeRuleView = serde_json::from_value(json!({
+        let view: Response<Schedule> = serde_json::from_value(json!({
             "name": "night", "days": [], "from": "22:00", "to": "06:00", "time_zone": "UTC", "in_force": true,
             "next_at": "2026-12-22T06:00:00Z", "next": "ends", "set": [{ "of": "gpt-4", "max_rpm": 600 }],
         }))

@@ -1,12 +1,12 @@
 //! The operator's view of schedules (time rules), and of the pool limits that they set.
 
 use crate::limits::pool_view::PoolChange;
+use admin_api::limits::schedules::{Schedule, ScheduleDefinition, SetScheduleRequest};
+use gateway_config::TimeRule as ConfiguredRule;
 use gateway_config::calendar::hours::Hours;
-use gateway_config::{TimeRule as ConfiguredRule, TimedSetting};
 use ledger::entry::Op;
 use ledger::model::{PoolLimits, Scope, TimeRule, TimeRuleChange, TimedKind, TimedSubject};
 use ledger::state::TimeRules;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use store::format::rfc3339;
 
@@ -21,55 +21,16 @@ pub(crate) struct ManualLimits {
     pub keep: bool,
 }
 
-/// A change to a schedule.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TimeRuleEdit {
-    /// The weekdays on which the schedule applies.
-    pub days: Option<Vec<String>>,
-    /// The schedule's start time.
-    pub from: Option<String>,
-    /// The schedule's end time.
-    pub to: Option<String>,
-    /// The time zone of the schedule's hours.
-    pub time_zone: Option<String>,
-    /// The complete list of values that the schedule sets.
-    pub set: Option<Vec<TimedSetting>>,
-}
-
-impl TimeRuleEdit {
-    /// Returns the schedule `now` with this change applied.
-    #[must_use]
-    pub(crate) fn apply_to(self, now: ConfiguredRule) -> ConfiguredRule {
-        ConfiguredRule {
-            days: self.days.unwrap_or(now.days),
-            from: self.from.unwrap_or(now.from),
-            to: self.to.unwrap_or(now.to),
-            time_zone: self.time_zone.unwrap_or(now.time_zone),
-            set: self.set.unwrap_or(now.set),
-        }
+/// Returns the schedule `current` with a change applied.
+pub(crate) fn apply_edit(edit: SetScheduleRequest, current: ConfiguredRule) -> ConfiguredRule {
+    let SetScheduleRequest { days, from, to, time_zone, set } = edit;
+    ConfiguredRule {
+        days: days.into_value_or_empty().unwrap_or(current.days),
+        from: from.unwrap_or(current.from),
+        to: to.unwrap_or(current.to),
+        time_zone: time_zone.unwrap_or(current.time_zone),
+        set: set.into_value_or_empty().unwrap_or(current.set),
     }
-}
-
-/// The operator's view of a schedule.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimeRuleView {
-    /// The schedule's name.
-    pub name: String,
-    /// The schedule's hours and the values that it sets.
-    #[serde(flatten)]
-    pub rule: ConfiguredRule,
-    /// Whether the schedule is active.
-    pub in_force: bool,
-    /// The time at which the schedule next starts or ends, in RFC 3339 format.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next_at: Option<String>,
-    /// The transition at `next_at`: `begins` or `ends`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<String>,
-    /// The result of comparing with the schedule of this name in the responding node's configuration: `same` or
-    /// `differs`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub in_file: Option<String>,
 }
 
 /// The pool limits that schedules can set, by their user-visible names.
@@ -82,13 +43,13 @@ const POOL_LIMITS: [(&str, TimedKind); 5] = [
 ];
 
 /// Builds the view of a schedule, including a comparison with this node's configuration.
-pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> TimeRuleView {
-    let written: gateway_config::TimeRule = serde_json::from_str(&rule.text).unwrap_or_default();
+pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> Schedule {
+    let ConfiguredRule { days, from, to, time_zone, set } = serde_json::from_str(&rule.text).unwrap_or_default();
     let next = parse_hours(&rule.text).and_then(|hours| hours.next_boundary(wall_us));
     let in_file = in_file.map(|text| if *text == *rule.text { "same" } else { "differs" }.to_owned());
-    TimeRuleView {
+    Schedule {
         name: rule.name.to_string(),
-        rule: written,
+        rule: ScheduleDefinition { days, from, to, time_zone, set },
         in_force: rules.active().contains(&rule.name),
         next_at: next.map(|(at, _)| rfc3339(at)),
         next: next.map(|(_, begins)| if begins { "begins" } else { "ends" }.to_owned()),

@@ -5,7 +5,8 @@
 //! has no schedule of that name.
 
 use crate::error::{AdminError, require_release};
-use crate::limits::time_rule_views::{ManualLimits, TimeRuleEdit, TimeRuleView, parse_hours, view};
+use crate::limits::time_rule_views::{ManualLimits, apply_edit, parse_hours, view};
+use admin_api::limits::schedules::{Schedule, SetScheduleRequest};
 use base::clock;
 use engine::App;
 use gateway_config::Config;
@@ -199,9 +200,9 @@ impl TimeRules {
     }
 
     /// Returns the schedule that an edit would produce, without applying the edit.
-    pub(crate) async fn preview_edit(&self, name: &str, edit: TimeRuleEdit) -> Result<TimeRule, AdminError> {
+    pub(crate) async fn preview_edit(&self, name: &str, edit: SetScheduleRequest) -> Result<TimeRule, AdminError> {
         let now = self.with_rules(|rules| rule_text(rules, name)).and_then(|text| serde_json::from_str(&text).ok());
-        let rule = with_default_zone(edit.apply_to(now.unwrap_or_default()), &self.0.zone);
+        let rule = with_default_zone(apply_edit(edit, now.unwrap_or_default()), &self.0.zone);
         Ok(self.to_ledger_rule(name, &rule).await?.0)
     }
 
@@ -269,7 +270,7 @@ impl TimeRules {
     }
 
     /// Returns all schedules, ordered by name. If several schedules set the same value, the last one wins.
-    pub(crate) fn list(&self) -> Vec<TimeRuleView> {
+    pub(crate) fn list(&self) -> Vec<Schedule> {
         let wall_us = clock::wall_us();
         let in_file = |name: &str| self.0.in_file.get(name).map(serialize_rule);
         self.with_rules(|rules| {
@@ -278,7 +279,7 @@ impl TimeRules {
     }
 
     /// Removes a schedule and returns it.
-    pub(crate) async fn remove(&self, name: &str, by: &str) -> Result<TimeRuleView, AdminError> {
+    pub(crate) async fn remove(&self, name: &str, by: &str) -> Result<Schedule, AdminError> {
         self.catch_up().await?;
         let removed = self.rule_view(name)?;
         self.propose(TimeRuleChange::Remove(name.into()), by).await?;
@@ -286,7 +287,7 @@ impl TimeRules {
     }
 
     /// Creates or updates a schedule. Omitted fields keep their values.
-    pub(crate) async fn set(&self, name: &str, edit: TimeRuleEdit, by: &str) -> Result<TimeRuleView, AdminError> {
+    pub(crate) async fn set(&self, name: &str, edit: SetScheduleRequest, by: &str) -> Result<Schedule, AdminError> {
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up().await?;
             self.0.leader.with_state(|state| require_release("schedules", 2, state))?;
@@ -298,7 +299,7 @@ impl TimeRules {
                 return Err(AdminError::Conflict { field: "rule".to_owned(), problem });
             }
             let now = known.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-            let rule = with_default_zone(edit.clone().apply_to(now), &self.0.zone);
+            let rule = with_default_zone(apply_edit(edit.clone(), now), &self.0.zone);
             if self.put(name, &rule, version, by).await? {
                 self.wait_for_sync().await;
                 return self.rule_view(name);
@@ -324,7 +325,7 @@ impl TimeRules {
         let _ = tokio::time::timeout(SYNC_TIMEOUT, wait).await;
     }
 
-    fn rule_view(&self, name: &str) -> Result<TimeRuleView, AdminError> {
+    fn rule_view(&self, name: &str) -> Result<Schedule, AdminError> {
         let found = self.list().into_iter().find(|rule| rule.name == name);
         found.ok_or_else(|| AdminError::not_found("schedule", name))
     }

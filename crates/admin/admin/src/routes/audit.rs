@@ -26,23 +26,23 @@ pub(super) struct AuditAction {
 
 /// Runs the route, and writes an audit entry if it succeeds.
 pub(super) async fn audit_middleware(
-    State(act): State<AuditAction>,
+    State(audit): State<AuditAction>,
     who: AdminPrincipal,
     path: RawPathParams,
     request: Request,
     next: Next,
 ) -> Response {
     let target = path.iter().map(|(_, value)| value).collect::<Vec<_>>().join("/");
-    let (request, mut detail) = match act.has_body {
+    let (request, mut detail) = match audit.has_body {
         true => match read(request).await {
             Ok(read) => read,
             Err(error) => return error.into_response(),
         },
         false => (request, Value::Object(serde_json::Map::new())),
     };
-    let before = match act.kind {
-        "pool" => limits_before(&act.admin, &target, &detail).await,
-        "time-rule" => Some(rule_before(&act.admin, &target)),
+    let before = match audit.kind {
+        "pool" => limits_before(&audit.admin, &target, &detail).await,
+        "time-rule" => Some(rule_before(&audit.admin, &target)),
         _ => None,
     };
     let response = next.run(request).await;
@@ -50,7 +50,7 @@ pub(super) async fn audit_middleware(
         if let (Some(before), Value::Object(detail)) = (before, &mut detail) {
             detail.insert("before".to_owned(), before);
         }
-        let AuditAction { admin, action, kind, .. } = act;
+        let AuditAction { admin, action, kind, .. } = audit;
         admin
             .identity
             .record_audit(ExternalChange { actor: who.actor, action, target_kind: kind, target_name: target, detail })
@@ -67,11 +67,11 @@ fn rule_before(admin: &Admin, name: &str) -> Value {
 
 /// Returns the values that would undo a change to a pool's limits. These are all current limits, plus 0 for each limit
 /// that the change adds.
-async fn limits_before(admin: &Admin, model: &str, asked: &Value) -> Option<Value> {
+async fn limits_before(admin: &Admin, model: &str, body: &Value) -> Option<Value> {
     let pool = admin.capacity.list_local_pools().await.into_iter().find(|pool| pool.model == model)?;
     let Value::Object(mut before) = serde_json::to_value(pool.limits).ok()? else { return None };
     before.retain(|_, limit| !limit.is_null());
-    let changes = asked
+    let changes = body
         .as_object()
         .into_iter()
         .flat_map(serde_json::Map::keys)

@@ -107,10 +107,7 @@ pub(super) async fn show(
 /// Responds with a tenant's quotas, and adds a note if its budgets cover models that have no price.
 async fn respond_with_notes(admin: &Admin, tenant: &Tenant, mut notes: Option<Vec<String>>) -> Outcome<ScopeQuotas> {
     let quotas = scope_quotas(admin, tenant).await;
-    // LEGACY
-    let mut unpriced = serde_json::json!({});
-    unpriced::add_note(admin, tenant.scope, &mut unpriced).await;
-    if let Some(note) = unpriced["notes"][0].as_str().map(str::to_owned) {
+    if let Some(note) = unpriced::note_for_owner(admin, tenant.scope).await {
         notes.get_or_insert_default().push(note);
     }
     Ok(Reply::ok(&ScopeQuotas { notes, ..quotas }))

@@ -1,52 +1,47 @@
 //! `/api/v1/admin/replicas` and `/api/v1/admin/guarantees`: the model replicas in the ledger, and the shares of a model
 //! that are reserved for teams.
 
-use super::fields::{Fields, PathName};
+use super::fields::PathName;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::quotas::find;
 use super::{Admin, relative_time};
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::error::AdminError;
+use admin_api::limits::replicas::{CapacityReservation, ModelReplicas, Replica, ReplicaList, ReserveCapacityRequest};
+use axum::extract::State;
 use base::clock::wall_us;
-use http::StatusCode;
-use ledger::entry::{Guarantee, Op, Outcome, ReplicaChange};
+use ledger::entry::{Guarantee, Op, Outcome as LedgerOutcome, ReplicaChange};
 use ledger::model::Scope;
 use ledger::state::{GUARANTEES_MAX, ReplicaSet};
-use serde_json::{Value, json as value};
 use std::sync::Arc;
 use store::format::{self, rfc3339};
 
 const QUARTER_HOUR_US: u64 = 900_000_000;
 
-pub(super) async fn list(State(admin): State<Admin>) -> Response {
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ReplicaList> {
     let mut labels: Vec<_> =
         admin.app.pools.all().iter().filter(|pool| pool.replicas.is_some()).map(|pool| pool.label.clone()).collect();
     labels.sort();
     let mut models = Vec::new();
     for label in labels {
-        models.push(to_json(&admin, &label).await);
+        models.push(view(&admin, &label).await);
     }
-    json(StatusCode::OK, &value!({ "models": models }))
+    Ok(Reply::ok(&ReplicaList { models }))
 }
 
-pub(super) async fn show(State(admin): State<Admin>, PathName(model): PathName) -> Result<Response, AdminError> {
-    Ok(json(StatusCode::OK, &to_json(&admin, &label(&admin, &model)?).await))
+pub(super) async fn show(State(admin): State<Admin>, PathName(model): PathName, _: Input) -> Outcome<ModelReplicas> {
+    Ok(Reply::ok(&view(&admin, &label(&admin, &model)?).await))
 }
 
 /// Gives a team a share of a model, or a booking if times are given. A percentage of 0 cancels the share or booking.
 pub(super) async fn guarantee(
     State(admin): State<Admin>,
     PathName(model): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let team = fields.text("team")?;
-    let percent = fields.unsigned("percent", 100)?;
+    mut input: BodyInput<ReserveCapacityRequest>,
+) -> Outcome<ModelReplicas> {
+    let ReserveCapacityRequest { team, percent, from, until } = input.body().await?;
     let now_us = wall_us();
-    let from = relative_time::read_future(&admin, fields.text("from")?.as_deref(), "from", now_us)?;
-    let until = relative_time::read_future(&admin, fields.text("until")?.as_deref(), "until", from.unwrap_or(now_us))?;
-    fields.finish()?;
-    let team = team.ok_or_else(|| AdminError::invalid("team", "is required"))?;
+    let from = relative_time::read_future(&admin, from.as_deref(), "from", now_us)?;
+    let until = relative_time::read_future(&admin, until.as_deref(), "until", from.unwrap_or(now_us))?;
     let percent = percent.ok_or_else(|| {
         AdminError::invalid("percent", "Specify a percentage from 1 to 100, or 0 to cancel the share or booking.")
     })?;
@@ -61,10 +56,10 @@ pub(super) async fn guarantee(
         _ => return Err(AdminError::invalid("until", "The booking must end in the future, and after it starts.")),
     };
     let team = self::team(&admin, &pool, &team).await?;
-    let wanted = Guarantee { team, percent: u8::try_from(percent).unwrap_or(100), from_quarter, until_quarter };
+    let wanted = Guarantee { team, percent, from_quarter, until_quarter };
     match admin.capacity.propose(Op::Replicas { pool: pool.clone(), change: ReplicaChange::Guarantee(wanted) }).await? {
-        Some(Outcome::Done) => Ok(json(StatusCode::OK, &to_json(&admin, &pool).await)),
-        Some(Outcome::Short) => Err(guarantee_error(&admin, &pool, &wanted)),
+        Some(LedgerOutcome::Done) => Ok(Reply::ok(&view(&admin, &pool).await)),
+        Some(LedgerOutcome::Short) => Err(guarantee_error(&admin, &pool, &wanted)),
         _ => Err(AdminError::Unknown(format!(
             "The team has no matching share or booking for model \"{pool}\". Run `gateway model replica list` to see \
              all shares and bookings."
@@ -115,56 +110,63 @@ fn guarantee_error(admin: &Admin, pool: &str, wanted: &Guarantee) -> AdminError 
     AdminError::Conflict { field: "percent".to_owned(), problem }
 }
 
-async fn to_json(admin: &Admin, pool: &str) -> Value {
+async fn view(admin: &Admin, pool: &str) -> ModelReplicas {
     let (known, quarter) = read(admin, pool, |set| {
-        let replicas = set.rows.iter().map(|(id, row)| {
-            value!({
-                "id": id.0,
-                "address": row.address,
-                "state": row.status.name(),
-                "problem": row.problem,
-                "running": row.placement_count(),
-                "slots": row.slots,
-                "kv_held_tokens": row.kv_held(),
-                "kv_tokens": row.reading.kv_tokens,
-                "engine_running": row.reading.running,
-                "engine_waiting": row.reading.running.map(|_| row.reading.waiting),
-                "ended": row.ended,
-            })
-        });
-        let model = value!({
-            "model": pool,
-            "ready": set.ready().count(),
-            "wanted": set.wanted,
-            "waiting": set.waiting,
-            "problem": set.problem,
-            "replicas": replicas.collect::<Vec<_>>(),
-        });
-        (model, set.guarantees.iter().map(|one| (*one, set.running_count(one.team))).collect::<Vec<_>>())
+        let guarantees = set.guarantees.iter().map(|guarantee| (*guarantee, set.running_count(guarantee.team)));
+        (replica_set_view(pool, set), guarantees.collect::<Vec<_>>())
     });
-    let (mut model, all) = known.unwrap_or_else(|| {
-        let problem = admin
-            .require_upgrade("replicas")
-            .err()
-            .map_or("replica discovery has not run yet".to_owned(), |error| error.to_string());
-        (
-            value!({ "model": pool, "ready": 0, "wanted": 0, "waiting": 0, "problem": problem, "replicas": [] }),
-            Vec::new(),
-        )
-    });
-    let mut guarantees = Vec::new();
-    for (one, running) in all.into_iter().filter(|(one, _)| one.until_quarter > quarter) {
-        let scope = format::scope(one.team);
-        let time = |quarter: u64| (one.from_quarter > 0).then(|| rfc3339(quarter.saturating_mul(QUARTER_HOUR_US)));
-        guarantees.push(value!({
-            "team": find(admin, &scope, None).await.map_or_else(|_| scope.clone(), |team| team.name),
-            "percent": one.percent,
-            "from": time(one.from_quarter),
-            "until": time(one.until_quarter),
-            "in_force": one.is_active_in(quarter),
-            "running": running,
-        }));
+    let Some((mut model, guarantees)) = known else {
+        let upgrade_error = admin.require_upgrade("replicas").err();
+        let problem = upgrade_error.map_or("replica discovery has not run yet".to_owned(), |error| error.to_string());
+        return ModelReplicas {
+            model: pool.to_owned(),
+            ready: 0,
+            wanted: 0,
+            waiting: 0,
+            problem: Some(problem),
+            replicas: Vec::new(),
+            guarantees: Vec::new(),
+        };
+    };
+    for (guarantee, running) in guarantees.into_iter().filter(|(guarantee, _)| guarantee.until_quarter > quarter) {
+        let scope = format::scope(guarantee.team);
+        let time =
+            |quarter: u64| (guarantee.from_quarter > 0).then(|| rfc3339(quarter.saturating_mul(QUARTER_HOUR_US)));
+        let team = find(admin, &scope, None).await.map_or_else(|_| scope.clone(), |team| team.name);
+        model.guarantees.push(CapacityReservation {
+            team,
+            percent: guarantee.percent,
+            from: time(guarantee.from_quarter),
+            until: time(guarantee.until_quarter),
+            in_force: guarantee.is_active_in(quarter),
+            running,
+        });
     }
-    model["guarantees"] = guarantees.into();
     model
+}
+
+/// Returns the API form of a pool's replicas. It has no guarantees yet, because the teams' names are in the database.
+fn replica_set_view(pool: &str, set: &ReplicaSet) -> ModelReplicas {
+    let replicas = set.rows.iter().map(|(id, row)| Replica {
+        id: id.0.into(),
+        address: row.address.to_string(),
+        state: row.status.name().to_owned(),
+        problem: row.problem.as_deref().map(str::to_owned),
+        running: row.placement_count(),
+        slots: row.slots,
+        kv_held_tokens: row.kv_held(),
+        kv_tokens: row.reading.kv_tokens.map(u64::from),
+        engine_running: row.reading.running.map(u64::from),
+        engine_waiting: row.reading.running.map(|_| row.reading.waiting.into()),
+        ended: row.ended,
+    });
+    ModelReplicas {
+        model: pool.to_owned(),
+        ready: set.ready().count() as u64,
+        wanted: set.wanted.into(),
+        waiting: set.waiting,
+        problem: set.problem.as_deref().map(str::to_owned),
+        replicas: replicas.collect(),
+        guarantees: Vec::new(),
+    }
 }

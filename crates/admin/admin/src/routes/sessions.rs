@@ -3,16 +3,18 @@
 //! A session is identified by its ID, or by its name together with `key`.
 
 use super::Admin;
-use super::fields::{Fields, PathName};
+use super::fields::PathName;
+use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::error::AdminError;
+use admin_api::Patch;
+use admin_api::limits::sessions::{
+    AgentSession, ExtendSessionRequest, ListSessionsQuery, SessionList, SessionQuery, SessionQuota,
+};
+use axum::extract::State;
 use engine::session_names::display_name;
-use http::{StatusCode, Uri};
 use ledger::model::{QuotaKind, QuotaWindow, Scope, ScopeKind};
 use ledger::state::SessionView;
-use serde_json::{Value, json as value};
 use std::collections::HashMap;
 use store::format::rfc3339;
 use store::identity::{KeyRef, parse_id};
@@ -22,43 +24,35 @@ const PAGE_SIZE: usize = 500;
 
 const DAY_US: u64 = 86_400_000_000;
 
-pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(request.uri())?;
-    let key = fields.text("key")?;
-    let after = fields.text("after")?;
-    fields.finish()?;
-    let key = match key {
-        Some(key) => {
-            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::with_name(&key))?.caller.key_id)
-        }
-        None => None,
-    };
+pub(super) async fn list(State(admin): State<Admin>, input: Input<ListSessionsQuery>) -> Outcome<SessionList> {
+    let ListSessionsQuery { key, after } = input.query()?;
+    let key = find_key(&admin, key).await?;
     let unknown = || AdminError::invalid("after", "must be a session ID");
     let after = after.map(|after| parse_id(&after).map(scope).ok_or_else(unknown)).transpose()?;
     let page = admin.sessions.list(key, after, PAGE_SIZE);
     let next = if page.len() == PAGE_SIZE { page.last().map(|session| hex::encode(session.scope.id)) } else { None };
     let names = names(&admin, &page).await;
-    let sessions: Vec<Value> = page.iter().map(|session| to_json(session, &names)).collect();
-    Ok(json(StatusCode::OK, &value!({ "sessions": sessions, "next": next })))
+    let sessions = page.iter().map(|session| view(session, &names)).collect();
+    Ok(Reply::ok(&SessionList { sessions, next }))
 }
 
 pub(super) async fn show(
     State(admin): State<Admin>,
-    PathName(which): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let scope = find(&admin, &which, request.uri()).await?;
-    admin.sessions.get(scope).ok_or_else(|| AdminError::not_found("session", &which))?;
+    PathName(name): PathName,
+    input: Input<SessionQuery>,
+) -> Outcome<AgentSession> {
+    let scope = find(&admin, &name, input.query()?).await?;
+    admin.sessions.get(scope).ok_or_else(|| AdminError::not_found("session", &name))?;
     respond(&admin, scope).await
 }
 
 pub(super) async fn stop(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    PathName(which): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let scope = find(&admin, &which, request.uri()).await?;
+    PathName(name): PathName,
+    input: Input<SessionQuery>,
+) -> Outcome<AgentSession> {
+    let scope = find(&admin, &name, input.query()?).await?;
     admin.sessions.stop(scope, &who.actor.to_string()).await?;
     respond(&admin, scope).await
 }
@@ -66,15 +60,11 @@ pub(super) async fn stop(
 pub(super) async fn extend(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    PathName(which): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_body(body).await?;
-    let tokens = fields.limit("tokens")?;
-    let cost = fields.limit("budget_nano_usd")?;
-    fields.finish()?;
-    let scope = find(&admin, &which, &head.uri).await?;
+    PathName(name): PathName,
+    mut input: Input<SessionQuery, ExtendSessionRequest>,
+) -> Outcome<AgentSession> {
+    let ExtendSessionRequest { tokens, budget_nano_usd: cost } = input.body().await?;
+    let scope = find(&admin, &name, input.query()?).await?;
     if let Some(session) = admin.sessions.get(scope) {
         check_extension(&session, tokens, cost)?;
     }
@@ -105,48 +95,48 @@ fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>
 }
 
 /// Finds a session by ID or name. If the query has a `key`, only that key's sessions are searched by name.
-async fn find(admin: &Admin, which: &str, uri: &Uri) -> Result<Scope, AdminError> {
-    let mut fields = Fields::from_query(uri)?;
-    let key = fields.text("key")?;
-    fields.finish()?;
+async fn find(admin: &Admin, name: &str, SessionQuery { key }: SessionQuery) -> Result<Scope, AdminError> {
     // Agents also give their sessions names that look like IDs.
-    let of_id = parse_id(which).map(scope);
-    if let Some(scope) = of_id.filter(|scope| admin.sessions.get(*scope).is_some()) {
+    let by_id = parse_id(name).map(scope);
+    if let Some(scope) = by_id.filter(|scope| admin.sessions.get(*scope).is_some()) {
         return Ok(scope);
     }
-    let key = match key {
-        Some(key) => {
-            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::with_name(&key))?.caller.key_id)
-        }
-        None => None,
-    };
+    let key = find_key(admin, key).await?;
     let mut after = None;
     let mut found = Vec::new();
     loop {
         let page = admin.sessions.list(key, after, PAGE_SIZE);
-        found.extend(page.iter().filter(|session| display_name(session) == which).map(|session| session.scope));
+        found.extend(page.iter().filter(|session| display_name(session) == name).map(|session| session.scope));
         after = page.last().map(|session| session.scope);
         if page.len() < PAGE_SIZE {
             break;
         }
     }
     match found[..] {
-        [] => of_id.ok_or_else(|| AdminError::not_found("session", which)),
+        [] => by_id.ok_or_else(|| AdminError::not_found("session", name)),
         [scope] => Ok(scope),
         _ => Err(AdminError::invalid(
             "key",
-            format!("More than one API key has a session named \"{which}\". Specify the key with `--key`."),
+            format!("More than one API key has a session named \"{name}\". Specify the key with `--key`."),
         )),
     }
 }
 
-async fn respond(admin: &Admin, scope: Scope) -> Result<Response, AdminError> {
+/// Returns the ID of the API key that a query refers to, if any.
+async fn find_key(admin: &Admin, name: Option<String>) -> Result<Option<[u8; 16]>, AdminError> {
+    let Some(name) = name else { return Ok(None) };
+    let key = admin.identity.key(&KeyRef::parse(&name)?).await.map_err(AdminError::with_name(&name))?;
+    Ok(Some(key.caller.key_id))
+}
+
+async fn respond(admin: &Admin, scope: Scope) -> Outcome<AgentSession> {
     let Some(session) = admin.sessions.get(scope) else {
         // The name of a dropped session can be reused, and nothing else is known about that session.
-        return Ok(json(StatusCode::OK, &value!({ "id": hex::encode(scope.id), "state": "free" })));
+        let id = hex::encode(scope.id);
+        return Ok(Reply::ok(&AgentSession { id, state: "free".to_owned(), ..AgentSession::default() }));
     };
     let names = names(admin, std::slice::from_ref(&session)).await;
-    Ok(json(StatusCode::OK, &to_json(&session, &names)))
+    Ok(Reply::ok(&view(&session, &names)))
 }
 
 async fn names(admin: &Admin, sessions: &[SessionView]) -> HashMap<Scope, String> {
@@ -164,12 +154,13 @@ fn scope(id: [u8; 16]) -> Scope {
     Scope { kind: ScopeKind::Session, id }
 }
 
-fn to_json(session: &SessionView, names: &HashMap<Scope, String>) -> Value {
-    let quota = |kind: QuotaKind| session.quotas.iter().find(|quota| quota.kind == kind);
-    let of = |kind: QuotaKind| {
-        quota(kind).map(|quota| {
-            let left = quota.limit.most.saturating_sub(quota.used).saturating_sub(quota.pending);
-            value!({ "limit": quota.limit.most, "used": quota.used, "held": quota.pending, "left": left })
+fn view(session: &SessionView, names: &HashMap<Scope, String>) -> AgentSession {
+    let quota = |kind: QuotaKind| {
+        session.quotas.iter().find(|quota| quota.kind == kind).map(|quota| SessionQuota {
+            limit: quota.limit.most,
+            used: quota.used,
+            held: quota.pending,
+            left: quota.limit.most.saturating_sub(quota.used).saturating_sub(quota.pending),
         })
     };
     let state = match (session.stopped, session.spent) {
@@ -177,12 +168,22 @@ fn to_json(session: &SessionView, names: &HashMap<Scope, String>) -> Value {
         (false, true) => "spent",
         (false, false) => "open",
     };
-    value!({
-        "id": hex::encode(session.scope.id), "name": display_name(session), "key_id": hex::encode(session.key),
-        "key": names.get(&key_scope(session)), "parent_id": session.parent.map(|parent| hex::encode(parent.id)),
-        "state": state, "in_flight": session.permits, "concurrency": session.limits.concurrent,
-        "budget_nano_usd": of(QuotaWindow::Total.budget()), "tokens": of(QuotaWindow::Total.tokens()),
-        "began_at": (session.begun_wall_us > 0).then(|| rfc3339(session.begun_wall_us)),
-        "last_request_on": rfc3339(session.last_day.saturating_mul(DAY_US)).get(..10),
-    })
+    AgentSession {
+        id: hex::encode(session.scope.id),
+        state: state.to_owned(),
+        name: Some(display_name(session)),
+        key_id: Some(hex::encode(session.key)),
+        key: value_or_null(names.get(&key_scope(session)).cloned()),
+        parent_id: value_or_null(session.parent.map(|parent| hex::encode(parent.id))),
+        in_flight: Some(session.permits),
+        concurrency: value_or_null(session.limits.concurrent),
+        budget_nano_usd: value_or_null(quota(QuotaWindow::Total.budget())),
+        tokens: value_or_null(quota(QuotaWindow::Total.tokens())),
+        began_at: value_or_null((session.begun_wall_us > 0).then(|| rfc3339(session.begun_wall_us))),
+        last_request_on: value_or_null(rfc3339(session.last_day.saturating_mul(DAY_US)).get(..10).map(str::to_owned)),
+    }
+}
+
+fn value_or_null<T>(value: Option<T>) -> Patch<T> {
+    value.map_or(Patch::Clear, Patch::Set)
 }

@@ -1,62 +1,46 @@
 //! `/api/v1/admin/time-rules`: schedules, which set limits for certain hours. Schedules are stored in the ledger.
 
 use super::Admin;
-use super::fields::{Fields, PathName};
+use super::fields::PathName;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::principal::{Action, AdminPrincipal};
-use crate::error::{AdminError, json};
-use crate::limits::time_rule_views::{ManualLimits, TimeRuleEdit};
-use axum::extract::{Request, State};
-use axum::response::Response;
-use http::StatusCode;
+use crate::error::AdminError;
+use crate::limits::time_rule_views::ManualLimits;
+use admin_api::limits::schedules::{Schedule, ScheduleList, SetScheduleRequest};
+use axum::extract::State;
 use ledger::model::{Scope, TimedKind};
 use store::identity::LimitsChange;
 
-pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    json(StatusCode::OK, &serde_json::json!({ "time_rules": admin.time_rules.list() }))
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ScheduleList> {
+    Ok(Reply::ok(&ScheduleList { time_rules: admin.time_rules.list() }))
 }
 
-pub(super) async fn show(State(admin): State<Admin>, PathName(rule): PathName) -> Result<Response, AdminError> {
+pub(super) async fn show(State(admin): State<Admin>, PathName(rule): PathName, _: Input) -> Outcome<Schedule> {
     let found = admin.time_rules.list().into_iter().find(|view| view.name == rule);
-    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::not_found("schedule", &rule))?))
+    Ok(Reply::ok(&found.ok_or_else(|| AdminError::not_found("schedule", &rule))?))
 }
 
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(rule): PathName,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let edit = edit(Fields::from_body(request.into_body()).await?)?;
+    mut input: BodyInput<SetScheduleRequest>,
+) -> Outcome<Schedule> {
+    let edit = input.body().await?;
     let view = admin.time_rules.set(&rule, edit, &who.actor.to_string()).await?;
     tracing::info!(rule = view.name, by = %who.actor, "saved a schedule");
-    Ok(json(StatusCode::OK, &view))
-}
-
-/// Reads a change to a schedule from a request.
-pub(super) fn edit(mut fields: Fields) -> Result<TimeRuleEdit, AdminError> {
-    let edit = TimeRuleEdit {
-        days: if fields.has("days") { Some(fields.texts("days")?) } else { None },
-        from: fields.text("from")?,
-        to: fields.text("to")?,
-        time_zone: fields.text("time_zone")?,
-        set: if fields.has("set") {
-            Some(fields.objects("set")?.into_iter().map(Fields::into_members).collect())
-        } else {
-            None
-        },
-    };
-    fields.finish()?;
-    Ok(edit)
+    Ok(Reply::ok(&view))
 }
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
     PathName(rule): PathName,
     who: AdminPrincipal,
-) -> Result<Response, AdminError> {
+    _: Input,
+) -> Outcome<Schedule> {
     let view = admin.time_rules.remove(&rule, &who.actor.to_string()).await?;
     tracing::info!(rule = view.name, by = %who.actor, "deleted a schedule");
-    Ok(json(StatusCode::OK, &view))
+    Ok(Reply::ok(&view))
 }
 
 /// Rejects `keep` from a caller who cannot override schedules.

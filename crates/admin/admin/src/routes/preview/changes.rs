@@ -5,10 +5,9 @@ use crate::error::AdminError;
 use crate::limits::tenant_cache::{Tenant, Tenants};
 use crate::limits::time_rule_views::changed_kinds;
 use crate::reports::replays::{CurrentLimits, Scenario};
-use crate::routes::fields::Fields;
 use crate::routes::principal::AdminPrincipal;
 use crate::routes::validation::{RequestType, parse, request_schema};
-use crate::routes::{Admin, limit_fields, pools, quotas, time_rules};
+use crate::routes::{Admin, limit_fields, pools, quotas};
 use admin_api::limits::pools::UpdateModelLimitsRequest;
 use admin_api::limits::quotas::SetQuotasRequest;
 use admin_api::{JsonObject, LimitsUpdate};
@@ -80,8 +79,7 @@ impl Changes<'_> {
                 Ok(())
             }
             ("put", "time-rules") => {
-                let rule =
-                    self.admin.time_rules.preview_edit(&name, time_rules::edit(Fields::from_object(body))?).await?;
+                let rule = self.admin.time_rules.preview_edit(&name, parse(body)?).await?;
                 self.scenario.rules.insert(rule.name.clone(), Some(rule));
                 Ok(())
             }
