@@ -7,7 +7,7 @@ mod view;
 pub(super) use settings::{new_key, parse_settings};
 pub(super) use view::{view, with_secret};
 
-use super::fields::{Fields, PathName, expected_version};
+use super::fields::{PathName, expected_version};
 use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::owners::effective_team;
 use super::principal::{Action, AdminPrincipal};
@@ -23,7 +23,7 @@ use http::StatusCode;
 use ledger::model::{Credential, Priority, Scope, ScopeKind};
 use store::format::rfc3339;
 use store::identity::{
-    IdempotentRequest, Key, KeyChange, KeyHash, KeyRef, ListPage, PAGE_SIZE, Role, StoreError, Tier, parse_id,
+    IdempotentRequest, Key, KeyChange, KeyHash, KeyRef, ListPage, PAGE_SIZE, Role, StoreError, parse_id,
 };
 use store::usage::last_used;
 
@@ -288,15 +288,4 @@ pub(super) async fn revoke_everywhere(
 /// will be added later.
 fn model_warnings(admin: &Admin, models: Option<&[String]>) -> Vec<String> {
     models.unwrap_or_default().iter().filter_map(|model| admin.unknown_model(model)).collect()
-}
-
-// LEGACY: for `preview::changes`.
-pub(super) fn tier(fields: &mut Fields) -> Result<Option<Tier>, AdminError> {
-    let wrong = || AdminError::invalid("tier", format!("must be one of {}", Tier::ALL.map(Tier::as_str).join(", ")));
-    fields.text("tier")?.map(|tier| Tier::parse(&tier).ok_or_else(wrong)).transpose()
-}
-
-// LEGACY: for `preview::changes`.
-pub(super) fn priority(fields: &mut Fields, field: &str) -> Result<Option<Priority>, AdminError> {
-    Ok(fields.unsigned(field, 9)?.and_then(|level| u8::try_from(level).ok()).map(Priority))
 }

@@ -148,7 +148,7 @@ pub(in crate::routes) fn new_key(admin: &Admin, name: &str, change: KeyChange, d
 }
 
 /// Returns the stored form of a tier.
-pub(in crate::routes) fn stored_tier(tier: api::Tier) -> Tier {
+fn stored_tier(tier: api::Tier) -> Tier {
     match tier {
         api::Tier::Internal => Tier::Internal,
         api::Tier::Partner => Tier::Partner,
@@ -182,4 +182,16 @@ async fn end_of_day(
     let end = calendar.end_of_day(day.year(), u8::from(day.month()), day.day());
     let end = end.filter(|end| *end > cluster_wall_us());
     end.ok_or_else(|| AdminError::invalid("expires_on", "The expiration date must be today or later."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_api_accepts_every_stored_tier() {
+        for tier in Tier::ALL {
+            assert_eq!(stored_tier(serde_json::from_value(tier.as_str().into()).unwrap()), tier);
+        }
+    }
 }
