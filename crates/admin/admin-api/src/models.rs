@@ -1,1 +1,8 @@
 //! Endpoints for models, aliases, targets and the configuration.
+
+pub mod aliases;
+pub mod circuits;
+pub mod config;
+pub mod definitions;
+pub mod routes;
+pub mod target_keys;

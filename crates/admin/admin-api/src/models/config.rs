@@ -1,0 +1,164 @@
+//! The endpoints that export, replace and roll back all models and aliases as one document.
+
+use crate::{Endpoint, JsonObject, NoBody, NoQuery, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+const TAG: Tag = Tag {
+    name: "Configuration",
+    description: "Export, replace and roll back all models and aliases that were created through the admin API.",
+};
+
+/// `GET /config`
+pub const EXPORT: Endpoint<ExportConfigQuery, NoBody, ConfigExport> = Endpoint::new(
+    "get",
+    "/config",
+    TAG,
+    "export_config",
+    "Export the models and aliases that were created through the admin API, without secrets",
+)
+.description("Without `omitted_keys`, the response is a valid body for `PUT /config`.");
+
+/// `GET /config/history`
+pub const HISTORY: Endpoint<NoQuery, NoBody, ConfigHistory> = Endpoint::new(
+    "get",
+    "/config/history",
+    TAG,
+    "list_config_versions",
+    "List changes to models and aliases, newest first",
+)
+.description("The history contains at most 100 versions.");
+
+/// `PUT /config`
+pub const APPLY: Endpoint<NoQuery, ApplyConfigRequest, ConfigOutcome> = Endpoint::new(
+    "put",
+    "/config",
+    TAG,
+    "apply_config",
+    "Replace all models and aliases that were created through the admin API in one transaction",
+)
+.description(
+    "Models and aliases that the request omits are deleted. An omitted provider API key keeps its value if the \
+     `base_url` is unchanged.",
+);
+
+/// `POST /config/rollback`
+pub const ROLL_BACK: Endpoint<NoQuery, RollBackConfigRequest, ConfigOutcome> = Endpoint::new(
+    "post",
+    "/config/rollback",
+    TAG,
+    "roll_back_config",
+    "Roll back models and aliases to an earlier version",
+)
+.description("The rollback creates a new version with the contents of the earlier version.");
+
+/// The options for an export.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ExportConfigQuery {
+    /// Whether to list the models and targets whose provider API key is omitted from the export.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub omitted_keys: bool,
+}
+
+/// The complete set of models and aliases to store.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ApplyConfigRequest {
+    /// The settings of each model by name, with the keys of a `[provider.local.NAME]` table in the configuration file.
+    /// Add `"over_file": true` to the settings to override a model in the file.
+    #[serde(default, skip_serializing_if = "JsonObject::is_empty")]
+    pub models: JsonObject,
+    /// The name of the model that each alias points to.
+    #[serde(default, skip_serializing_if = "JsonObject::is_empty")]
+    pub aliases: JsonObject,
+    /// Whether to report the changes without applying them.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub dry_run: bool,
+    /// The expected current version. The request fails with status 412 if the models or aliases have changed since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+}
+
+/// The version to restore.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RollBackConfigRequest {
+    /// The version to restore, which is required.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = u64::MAX))]
+    pub to: Option<u64>,
+    /// Whether to report the changes without applying them.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub dry_run: bool,
+}
+
+/// The models and aliases that were created through the admin API.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigExport {
+    /// The version, which increases with each change to a model or an alias.
+    pub version: u64,
+    /// The settings of each model by name, with the keys of a `[provider.local.NAME]` table in the configuration file.
+    /// Provider API keys are omitted, and credentials in URLs are redacted.
+    pub models: BTreeMap<String, JsonObject>,
+    /// The name of the model that each alias points to.
+    pub aliases: BTreeMap<String, String>,
+    /// The models and targets whose provider API key is omitted, as `MODEL` or `MODEL@TARGET`, if they were requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omitted_keys: Option<Vec<String>>,
+}
+
+/// The recent changes to models and aliases.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigHistory {
+    /// The versions, newest first.
+    pub history: Vec<ConfigVersion>,
+}
+
+/// One version of the models and aliases.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigVersion {
+    /// The version number.
+    pub version: u64,
+    /// The time at which the version was created, in RFC 3339 format.
+    pub at: String,
+    /// The administrator who created the version.
+    pub by: String,
+    /// The differences from the previous version.
+    pub changes: Vec<ConfigChange>,
+}
+
+/// The result of replacing or rolling back the models and aliases.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigOutcome {
+    /// The version that is now in effect.
+    pub version: u64,
+    /// Whether the changes were only reported and not applied.
+    pub dry_run: bool,
+    /// The changes to models, followed by the changes to aliases.
+    pub changes: Vec<ConfigChange>,
+}
+
+/// A change to one model or one alias.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigChange {
+    /// The name of the model, if a model changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub model: Option<String>,
+    /// The name of the alias, if an alias changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alias: Option<String>,
+    /// The model's settings or the alias's model before the change, or `null` if the change creates it.
+    #[schemars(extend("type" = ["object", "string", "null"]))]
+    pub before: Value,
+    /// The model's settings or the alias's model after the change, or `null` if the change deletes it.
+    #[schemars(extend("type" = ["object", "string", "null"]))]
+    pub after: Value,
+    /// Whether only a secret of the model changed, such as its provider API key. It is absent for an alias.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_key: Option<bool>,
+}

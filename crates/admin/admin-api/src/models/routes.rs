@@ -1,0 +1,51 @@
+//! The endpoint that explains routing decisions.
+
+use crate::{Endpoint, NoBody, NoQuery, Tag};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const TAG: Tag = Tag { name: "Routing", description: "See which targets (provider endpoints) would serve a request." };
+
+/// `GET /routes/{model}`
+pub const EXPLAIN: Endpoint<NoQuery, NoBody, RouteExplanation> =
+    Endpoint::new("get", "/routes/{*model}", TAG, "explain_route", "Explain how a request for a model would be routed")
+        .description("The status is 200 even if no model matches the name. No request is sent to a provider.");
+
+/// An explanation of how a request for a model would be routed now.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RouteExplanation {
+    /// The requested model name or alias.
+    pub model: String,
+    /// The model or wildcard pattern that matches the requested name, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// The first available target, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The routing decisions in order, one sentence each.
+    pub steps: Vec<String>,
+    /// The targets that can serve the request. The targets of fallback models come last.
+    pub targets: Vec<RouteTarget>,
+}
+
+/// A target that can serve a request for a model.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RouteTarget {
+    /// The model or wildcard pattern that the target belongs to.
+    pub pool: String,
+    /// The name of the target.
+    pub name: String,
+    /// The target's API format, e.g. `openai`.
+    pub dialect: String,
+    /// The percentage of the model's requests that the target receives while all targets are available.
+    pub share_percent: f64,
+    /// The model's name at the provider.
+    pub upstream_model: String,
+    /// The regions within which the target processes requests. An empty list means any region.
+    pub computes_in: Vec<String>,
+    /// The reason why the target is currently unavailable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}

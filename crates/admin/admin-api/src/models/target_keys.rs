@@ -1,0 +1,126 @@
+//! The endpoints that rotate provider API keys.
+
+use crate::{Endpoint, NoBody, NoQuery, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+const TAG: Tag = Tag {
+    name: "Provider API keys",
+    description: "Rotate the API keys of targets (provider endpoints) without a restart. No response contains a key.",
+};
+
+/// `GET /target-keys`
+pub const LIST: Endpoint<NoQuery, NoBody, TargetKeyList> = Endpoint::new(
+    "get",
+    "/target-keys",
+    TAG,
+    "list_target_keys",
+    "List provider API key overrides and their status on each node",
+);
+
+/// `PUT /target-keys/{target}`
+pub const SET: Endpoint<NoQuery, SetTargetKeyRequest, TargetKeyOutcome> = Endpoint::new(
+    "put",
+    "/target-keys/{*target}",
+    TAG,
+    "set_target_key",
+    "Replace a target's provider API key on all nodes",
+)
+.description(
+    "Use `MODEL@TARGET` if several targets have the same name. The gateway first tests the new key. For one hour, it \
+     uses the previous key if the provider rejects the new key.",
+);
+
+/// `DELETE /target-keys/{target}`
+pub const UNSET: Endpoint<TargetKeyOptions, NoBody, TargetKeyOutcome> = Endpoint::new(
+    "delete",
+    "/target-keys/{*target}",
+    TAG,
+    "unset_target_key",
+    "Revert to the provider API key in the configuration file",
+);
+
+/// The options for changing a provider API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TargetKeyOptions {
+    /// Whether to change only this target. By default, all targets with the same provider and API key are changed.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub only: bool,
+    /// Whether to skip testing the key with the provider.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub untested: bool,
+}
+
+/// A new provider API key.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SetTargetKeyRequest {
+    /// The new provider API key, which is required.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The options for the change.
+    #[serde(flatten)]
+    pub options: TargetKeyOptions,
+}
+
+/// Omits the key.
+impl fmt::Debug for SetTargetKeyRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SetTargetKeyRequest").field("options", &self.options).finish_non_exhaustive()
+    }
+}
+
+/// The targets whose provider API key was replaced through the admin API.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TargetKeyList {
+    /// The targets, sorted by model and name.
+    pub target_keys: Vec<TargetKey>,
+}
+
+/// The result of changing a provider API key.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TargetKeyOutcome {
+    /// Whether the provider accepted the key in a test.
+    pub tested: bool,
+    /// The reason why the key was not tested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub untested_because: Option<String>,
+    /// The targets that now use the key.
+    pub target_keys: Vec<TargetKey>,
+}
+
+/// The status of a provider API key that was changed through the admin API.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TargetKey {
+    /// The model that the target belongs to.
+    pub pool: String,
+    /// The name of the target.
+    pub target: String,
+    /// The source of the key: `command` if it was replaced, or `configuration` if it was reverted.
+    pub source: String,
+    /// The time of the change, in RFC 3339 format.
+    pub set_at: String,
+    /// The administrator who made the change.
+    pub by: String,
+    /// The time until which the previous key is used if the provider rejects this key, in RFC 3339 format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fallback_until: Option<String>,
+    /// The status of the key on each node.
+    pub nodes: Vec<TargetKeyNode>,
+}
+
+/// The status of a provider API key on one node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TargetKeyNode {
+    /// The ID of the node.
+    pub id: u64,
+    /// Whether the node calls the target with this key.
+    pub has_it: bool,
+    /// The reason why the node does not use the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
