@@ -29,5 +29,3 @@ pub use routes::{
 pub use settings::model_documents::added_models;
 pub use shared_settings::{BACKUP_ROWS_FILE, SETTING_FILES};
 pub use targets::circuits::CircuitView;
-pub use targets::key_view::{TargetKeyNode, TargetKeyOutcome, TargetKeyView};
-pub use targets::route_view::RouteView;

@@ -1,13 +1,12 @@
 //! `gateway model circuit` and `gateway model explain`: circuit breakers and routing decisions.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
 use super::output::table;
-use admin::{CircuitView, RouteView};
+use admin_api::models::circuits::{self, CircuitBreaker, SetCircuitRequest};
+use admin_api::models::routes::{self, RouteExplanation};
 use base::format::duration;
 use clap::Subcommand;
-use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CircuitCommand {
@@ -44,21 +43,18 @@ pub(super) enum RouteCommand {
 
 impl CircuitCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let set = async |target: &str, state: &str| -> Result<CircuitView, Failure> {
-            context.client.json(Call::put(&["circuits", target], &json!({ "state": state }))).await
-        };
-        let view = match self {
+        let set = |state: &str| circuits::SET.with_body(&SetCircuitRequest { state: Some(state.to_owned()) });
+        let request = match self {
             CircuitCommand::List => {
-                let all: Value = context.client.json(Call::get(&["circuits"])).await?;
-                let rows: Vec<CircuitView> = serde_json::from_value(all["circuits"].clone())
-                    .map_err(|error| Failure::unexpected_response(&error))?;
-                return context.output.show(&all, |_| circuits(&rows));
+                let list = context.client.call(circuits::LIST.request()).await?;
+                return context.output.show(&list, |list| render_circuits(&list.circuits));
             }
-            CircuitCommand::Show { target } => context.client.json(Call::get(&["circuits", &target])).await?,
-            CircuitCommand::Open { target } => set(&target, "open").await?,
-            CircuitCommand::Close { target } => set(&target, "closed").await?,
+            CircuitCommand::Show { target } => circuits::GET.request().at(target),
+            CircuitCommand::Open { target } => set("open").at(target),
+            CircuitCommand::Close { target } => set("closed").at(target),
         };
-        context.output.show(&view, |view: &CircuitView| circuits(std::slice::from_ref(view)))
+        let circuit = context.client.call(request).await?;
+        context.output.show(&circuit, |circuit| render_circuits(std::slice::from_ref(circuit)))
     }
 }
 
@@ -71,23 +67,21 @@ impl RouteCommand {
 
 /// Shows how a request for a model would be routed.
 pub(super) async fn explain(context: &Context, model: &str) -> Result<(), Failure> {
-    let route: RouteView = context.client.json(Call::get(&["routes", model])).await?;
-    context.output.show(&route, render_route)
+    let route = context.client.call(routes::EXPLAIN.request().at(model)).await?;
+    context.output.show(&route, |route| render_route(route))
 }
 
 /// Returns the circuit breaker of every target.
-pub(super) async fn fetch_all(context: &Context) -> Result<Vec<CircuitView>, Failure> {
-    let mut listed: Value = context.client.json(Call::get(&["circuits"])).await?;
-    let circuits = listed.get_mut("circuits").map(Value::take).unwrap_or_default();
-    serde_json::from_value(circuits).map_err(|error| Failure::unexpected_response(&error))
+pub(super) async fn fetch_all(context: &Context) -> Result<Vec<CircuitBreaker>, Failure> {
+    Ok(context.client.call(circuits::LIST.request()).await?.into_inner().circuits)
 }
 
 /// Formats the state of a circuit breaker.
-pub(super) fn state(circuit: &CircuitView) -> String {
+pub(super) fn state(circuit: &CircuitBreaker) -> String {
     if circuit.by_hand { format!("{} (manual)", circuit.state) } else { circuit.state.clone() }
 }
 
-fn circuits(circuits: &[CircuitView]) -> String {
+fn render_circuits(circuits: &[CircuitBreaker]) -> String {
     let rows = circuits.iter().map(|circuit| {
         let seconds = |ms: Option<u64>| ms.map_or_else(|| "-".to_owned(), |ms| duration(ms.saturating_mul(1_000)));
         let probe = match circuit.probe_node {
@@ -99,7 +93,7 @@ fn circuits(circuits: &[CircuitView]) -> String {
     table(&["TARGET", "STATE", "FAILURES", "OPEN FOR", "NEXT PROBE"], rows)
 }
 
-fn render_route(route: &RouteView) -> String {
+fn render_route(route: &RouteExplanation) -> String {
     let mut lines: Vec<String> = route.steps.iter().map(|step| format!("- {step}")).collect();
     let rows = route.targets.iter().map(|target| {
         let percent = format!("{:.0}%", target.share_percent);
@@ -119,16 +113,16 @@ mod tests {
 
     #[test]
     fn a_circuit_is_formatted_as_one_line() {
-        let open = CircuitView {
+        let open = CircuitBreaker {
             target: "east".into(),
             state: "open".into(),
             failures: 3,
             open_ms: Some(1_250),
             probe_in_ms: Some(28_750),
-            ..CircuitView::default()
+            ..CircuitBreaker::default()
         };
-        let shown = circuits(&[open]);
-        let cells: Vec<_> = shown.lines().nth(1).unwrap().split_whitespace().collect();
+        let text = render_circuits(&[open]);
+        let cells: Vec<_> = text.lines().nth(1).unwrap().split_whitespace().collect();
         assert_eq!(cells, ["east", "open", "3", "1.3", "s", "in", "28.8", "s"]);
     }
 }

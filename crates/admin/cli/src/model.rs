@@ -1,19 +1,23 @@
 //! `gateway model`: creates, updates and tests models, and groups the commands for everything that belongs to a model.
 
+mod display;
+
 use super::Context;
 use super::circuit::{self, CircuitCommand};
-use super::client::Call;
 use super::failure::Failure;
 use super::limits::count;
-use super::output::{cell, table};
-use super::pool::{self, PoolCommand};
+use super::pool::PoolCommand;
 use super::price::{self, PriceCommand, parse_token_price};
 use super::replica::ReplicaCommand;
 use super::target::{TargetCommand, read_key};
-use super::time_range::entries;
-use base::format::duration;
+use admin_api::models::aliases::{self, SetAliasRequest};
+use admin_api::models::definitions::{self, ModelDetails, SetModelRequest};
+use admin_api::spend::prices::{self, PriceInput, SetPriceRequest, SetPriceResult};
+use admin_api::{JsonObject, Patch, Response};
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::{Map, Value, json};
+use display::{render_aliases, render_list, render_model, render_test_results};
+use serde::Serialize;
+use serde_json::Value;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -52,7 +56,7 @@ pub(super) enum ModelCommand {
         /// Model name that clients will request, or a pattern with one `*` wildcard.
         model: String,
         #[command(flatten)]
-        what: ModelArgs,
+        settings: ModelArgs,
     },
     /// Update a model. Only the settings that you specify are changed.
     #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
@@ -60,7 +64,7 @@ pub(super) enum ModelCommand {
         /// Model name or wildcard pattern.
         model: String,
         #[command(flatten)]
-        what: ModelArgs,
+        settings: ModelArgs,
     },
     /// Delete a model. If the model is also defined in the configuration file, the gateway reverts to that definition.
     #[command(alias = "remove")]
@@ -217,7 +221,7 @@ fn setting(text: &str) -> Result<(String, Value), String> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, e.g. max_context_length=200000")?;
     let key = key.trim();
     let value = value.trim();
-    let read = toml::from_str::<Map<String, Value>>(&format!("value = {value}")).ok();
+    let read = toml::from_str::<JsonObject>(&format!("value = {value}")).ok();
     let read = read.and_then(|mut table| table.remove("value"));
     let text = || if value.is_empty() { Value::Null } else { value.into() };
     Ok((key.to_owned(), read.unwrap_or_else(text)))
@@ -225,15 +229,15 @@ fn setting(text: &str) -> Result<(String, Value), String> {
 
 impl UpstreamArgs {
     /// Converts the options to a table with the keys of the configuration file.
-    pub(super) fn table(self, of: &str) -> Result<Map<String, Value>, Failure> {
-        let mut table: Map<String, Value> = self.settings.into_iter().collect();
+    pub(super) fn table(self, owner: &str) -> Result<JsonObject, Failure> {
+        let mut table: JsonObject = self.settings.into_iter().collect();
         let dialect = self.api_format.and_then(|dialect| dialect.to_possible_value());
         let key = match (&self.key_file, self.secret) {
-            (Some(path), _) if path.as_os_str() == "-" => Some(read_key(None, of)?),
-            (Some(path), _) => Some(read_key(Some(path), of)?),
+            (Some(path), _) if path.as_os_str() == "-" => Some(read_key(None, owner)?),
+            (Some(path), _) => Some(read_key(Some(path), owner)?),
             (None, secret) => secret.map(|name| format!("secret:{name}")),
         };
-        let said = [
+        let options = [
             ("base_url", self.base_url.map(Value::from)),
             ("dialect", dialect.map(|dialect| dialect.get_name().into())),
             ("upstream_model", self.upstream_model.map(Value::from)),
@@ -248,7 +252,7 @@ impl UpstreamArgs {
             ("max_tokens_per_min", self.tpm.map(Value::from)),
             ("max_concurrent", self.concurrency.map(Value::from)),
         ];
-        table.extend(said.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        table.extend(options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
         Ok(table)
     }
 }
@@ -257,34 +261,21 @@ impl ModelCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             ModelCommand::List => {
-                let all: Value = context.client.json(Call::get(&["models"])).await?;
-                context.output.show(&all, render_list)
+                let list = context.client.call(definitions::LIST.request()).await?;
+                context.output.show(&list, |list| render_list(list))
             }
             ModelCommand::Show { model } => show(context, &model).await,
-            ModelCommand::Create { model, what } => what.apply(context, &model, true).await,
-            ModelCommand::Update { model, what } => what.apply(context, &model, false).await,
+            ModelCommand::Create { model, settings } => settings.apply(context, &model, true).await,
+            ModelCommand::Update { model, settings } => settings.apply(context, &model, false).await,
             ModelCommand::Delete { model } => {
                 context.confirm(&format!("This deletes model \"{model}\" on all nodes"), &model)?;
-                let removed: Value = context.client.json(Call::delete(&["models", &model])).await?;
-                context.output.show(&removed, |removed| match removed["now"].is_null() {
+                let removed = context.client.call(definitions::DELETE.request().at(&model)).await?;
+                context.output.show(&removed, |removed| match removed.now.is_none() {
                     true => format!("Deleted model \"{model}\"."),
                     false => format!("Model \"{model}\" now uses the settings in the configuration file."),
                 })
             }
-            ModelCommand::Test { model } => {
-                let client = context.client.with_min_timeout(TEST_TIMEOUT);
-                let tried: Value = client.json(Call::post(&["models", &model], &json!({}))).await?;
-                context.output.show(&tried, |tried| render_test_results(&tried["tried"]))?;
-                let calls = entries(&tried, "tried").flat_map(|one| entries(one, "calls"));
-                let passed: Vec<bool> = calls.map(|call| call["works"] == true).collect();
-                match passed.iter().filter(|passed| !**passed).count() {
-                    0 => Ok(()),
-                    failed => Err(Failure::Unhealthy(format!(
-                        "{failed} of {} test requests to model \"{model}\" failed.",
-                        passed.len()
-                    ))),
-                }
-            }
+            ModelCommand::Test { model } => test(context, &model).await,
             ModelCommand::Explain { model } => circuit::explain(context, &model).await,
             ModelCommand::Target { run } => run.run(context).await,
             ModelCommand::Limits { run } => run.run(context).await,
@@ -296,8 +287,22 @@ impl ModelCommand {
     }
 }
 
+async fn test(context: &Context, model: &str) -> Result<(), Failure> {
+    let client = context.client.with_min_timeout(TEST_TIMEOUT);
+    let result = client.call(definitions::TEST.request().at(model)).await?;
+    context.output.show(&result, |result| render_test_results(&result.tried))?;
+    let calls = || result.tried.iter().flat_map(|test| &test.calls);
+    match calls().filter(|call| !call.works).count() {
+        0 => Ok(()),
+        failed => Err(Failure::Unhealthy(format!(
+            "{failed} of {} test requests to model \"{model}\" failed.",
+            calls().count()
+        ))),
+    }
+}
+
 async fn show(context: &Context, model: &str) -> Result<(), Failure> {
-    let shown: Value = context.client.json(Call::get(&["models", model])).await?;
+    let details = context.client.call(definitions::GET.request().at(model)).await?;
     let mut extra = Vec::new();
     if context.output.is_table() {
         // The settings are still useful when the prices or the circuit breakers cannot be read.
@@ -305,25 +310,33 @@ async fn show(context: &Context, model: &str) -> Result<(), Failure> {
             extra.push(["price".to_owned(), price]);
         }
         if let Ok(circuits) = circuit::fetch_all(context).await {
-            let states = entries(&shown, "targets").filter_map(|target| {
-                let found = circuits.iter().find(|circuit| target["name"] == circuit.target.as_str())?;
+            let states = details.summary.targets.iter().filter_map(|target| {
+                let found = circuits.iter().find(|circuit| circuit.target == target.name)?;
                 Some(["circuit breaker".to_owned(), format!("{}: {}", found.target, circuit::state(found))])
             });
             extra.extend(states);
         }
     }
-    context.output.show(&shown, |shown| render_model(shown, extra))
+    context.output.show(&details, |details| render_model(details, extra))
+}
+
+/// The result of a command that changes a model and its price.
+#[derive(Serialize)]
+struct ModelWithPrice {
+    #[serde(flatten)]
+    model: Response<ModelDetails>,
+    price: Response<SetPriceResult>,
 }
 
 impl ModelArgs {
-    /// Returns the request body that sets the price, if a price was given.
-    fn price(&self) -> Option<Value> {
-        let mut body =
-            json!({ "input_nano_usd_per_1k": self.input_price?, "output_nano_usd_per_1k": self.output_price? });
-        if let Some(cached) = self.cached_input_price {
-            body["cached_input_nano_usd_per_1k"] = cached.into();
-        }
-        Some(body)
+    /// Returns the price, if one was given.
+    fn price(&self) -> Option<PriceInput> {
+        Some(PriceInput {
+            input_nano_usd_per_1k: Some(self.input_price?),
+            output_nano_usd_per_1k: Some(self.output_price?),
+            cached_input_nano_usd_per_1k: self.cached_input_price,
+            ..PriceInput::default()
+        })
     }
 
     /// Creates or updates the model, then sets its price. The gateway validates the price before anything changes.
@@ -335,29 +348,37 @@ impl ModelArgs {
             table.insert("fallback".to_owned(), fallback.into());
         }
         let is_price_only = !is_new && !self.over_file && table.is_empty();
-        let body = json!({ "new": is_new, "over_file": self.over_file, "untested": self.untested, "set": table });
+        let body = SetModelRequest {
+            new: Patch::Set(is_new),
+            over_file: self.over_file,
+            untested: self.untested,
+            set: table,
+            target: None,
+            without_target: None,
+            version: None,
+        };
         let Some(price) = price else { return put(context, model, &body).await };
 
-        let path = ["prices", model];
-        let mut dry_run = price.clone();
-        dry_run["dry_run"] = true.into();
-        let checked = context.client.json::<Value>(Call::put(&path, &dry_run)).await;
+        let set_price = async |dry_run| {
+            let request = SetPriceRequest { price: price.clone(), from: None, dry_run };
+            context.client.call(prices::SET.with_body(&request).at(model)).await
+        };
+        let checked = set_price(true).await;
         checked
             .map_err(|failure| failure.with_prefix("Nothing was changed, because the price could not be validated."))?;
-        let mut shown: Value = if is_price_only {
+        let details = if is_price_only {
             // A model from the configuration file can get a price without `--over-file`.
-            context.client.json(Call::get(&["models", model])).await?
+            context.client.call(definitions::GET.request().at(model)).await?
         } else {
             save(context, model, &body).await.map_err(|failure| failure.with_suffix("The price was not set."))?
         };
-        shown["price"] = match context.client.json(Call::put(&path, &price)).await {
+        let price = match set_price(false).await {
             Ok(set) => set,
             Err(failure) if is_price_only => return Err(failure),
             Err(failure) => return Err(price_step_failed(failure, model, is_new)),
         };
-        let row =
-            ["price".to_owned(), price::summary(&serde_json::from_value(shown["price"].clone()).unwrap_or_default())];
-        context.output.show(&shown, |shown| render_model(shown, vec![row]))
+        let row = ["price".to_owned(), price::summary(&price.price)];
+        context.output.show(&ModelWithPrice { model: details, price }, |result| render_model(&result.model, vec![row]))
     }
 }
 
@@ -373,13 +394,13 @@ fn price_step_failed(failure: Failure, model: &str, is_new: bool) -> Failure {
 }
 
 /// Changes a model and returns its new state.
-async fn save(context: &Context, model: &str, body: &Value) -> Result<Value, Failure> {
+async fn save(context: &Context, model: &str, body: &SetModelRequest) -> Result<Response<ModelDetails>, Failure> {
     let client = context.client.with_min_timeout(TEST_TIMEOUT);
-    let saved = client.json(Call::put(&["models", model], body)).await;
+    let saved = client.call(definitions::SET.with_body(body).at(model)).await;
     // Only the gateway knows whether it can infer the URL from the model's name or from its own configuration.
-    let settings = body.get("target").or_else(|| body.get("set").filter(|_| body["new"] == true));
+    let settings = body.target.as_ref().or((body.new == Patch::Set(true)).then_some(&body.set));
     let lacks_url =
-        settings.is_some_and(|given| ["base_url", "auth", "targets"].iter().all(|key| given.get(key).is_none()));
+        settings.is_some_and(|given| ["base_url", "auth", "targets"].iter().all(|key| !given.contains_key(*key)));
     let is_about_url = |message: &str| message.contains("base_url: ") || message.contains("base_url` is required");
     match saved {
         Err(Failure::Refused(message)) if lacks_url && is_about_url(&message) => Err(Failure::Refused(format!(
@@ -391,94 +412,9 @@ async fn save(context: &Context, model: &str, body: &Value) -> Result<Value, Fai
 }
 
 /// Changes a model and prints its new state.
-pub(super) async fn put(context: &Context, model: &str, body: &Value) -> Result<(), Failure> {
-    let shown = save(context, model, body).await?;
-    context.output.show(&shown, |shown| render_model(shown, Vec::new()))
-}
-
-fn render_list(all: &Value) -> String {
-    let models = entries(all, "models").map(|model| {
-        let urls: Vec<String> = entries(model, "targets").map(|target| cell(&target["base_url"])).collect();
-        let has_price = if model["has_price"] == true { "yes" } else { "no" };
-        let limits = pool::read_limits(cell(&model["name"]), model);
-        [
-            cell(&model["name"]),
-            origin_label(&model["from"]),
-            urls.join(" "),
-            cell(&model["fallback"]),
-            has_price.to_owned(),
-            pool::summary(&limits),
-            pool::sources(&limits),
-        ]
-    });
-    let mut parts =
-        vec![table(&["MODEL", "SOURCE", "BASE URL", "FALLBACK", "PRICED", "LIMITS", "LIMIT SOURCE"], models)];
-    if !all["aliases"][0].is_null() {
-        parts.push(alias_table(&all["aliases"]));
-    }
-    for node in entries(all, "nodes").filter(|node| node["has_them"] == false) {
-        parts.push(format!("Node {} does not have the latest model settings: {}", node["id"], cell(&node["why"])));
-    }
-    for problem in entries(all, "problems") {
-        parts.push(format!("This node cannot serve one of the models: {}", cell(problem)));
-    }
-    parts.join("\n\n")
-}
-
-fn alias_table(aliases: &Value) -> String {
-    let rows = aliases.as_array().into_iter().flatten();
-    let rows = rows.map(|alias| [cell(&alias["alias"]), cell(&alias["model"]), origin_label(&alias["from"])]);
-    table(&["ALIAS", "MODEL", "SOURCE"], rows)
-}
-
-fn origin_label(origin: &Value) -> String {
-    match origin.as_str() {
-        Some("file") => "config file",
-        Some("cluster") => "cluster",
-        Some("cluster_over_file") => "cluster (overrides config file)",
-        _ => "-",
-    }
-    .to_owned()
-}
-
-/// Formats a model's settings, followed by the `extra` rows, its limits and any test results.
-fn render_model(shown: &Value, extra: Vec<[String; 2]>) -> String {
-    let mut rows =
-        vec![["model".to_owned(), cell(&shown["name"])], ["source".to_owned(), origin_label(&shown["from"])]];
-    for (key, value) in shown["set"].as_object().into_iter().flatten() {
-        if key != "targets" {
-            rows.push([key.clone(), cell(value)]);
-            continue;
-        }
-        for target in value.as_array().into_iter().flatten().filter_map(Value::as_object) {
-            let said = target.iter().filter(|(key, _)| *key != "name");
-            let said: Vec<String> = said.map(|(key, value)| format!("{key} {}", cell(value))).collect();
-            let name = target.get("name").map(cell).unwrap_or_default();
-            rows.push(["target".to_owned(), format!("{name}: {}", said.join(", "))]);
-        }
-    }
-    rows.extend(extra);
-    let name = cell(&shown["name"]);
-    let targets = shown["targets"].as_array().into_iter().flatten();
-    let targets = targets.map(|target| pool::read_limits(format!("{name}@{}", cell(&target["name"])), target));
-    let pools: Vec<_> = std::iter::once(pool::read_limits(name.clone(), shown)).chain(targets).collect();
-    let mut text = table(&[], rows);
-    if pools.iter().any(|pool| !pool.sources.is_empty()) {
-        text = format!("{text}\n\n{}", pool::limit_table(&pools));
-    }
-    if shown["tried"].is_array() { format!("{text}\n\n{}", render_test_results(&shown["tried"])) } else { text }
-}
-
-fn render_test_results(tried: &Value) -> String {
-    let rows = tried.as_array().into_iter().flatten().flat_map(|one| {
-        let calls = one["calls"].as_array().into_iter().flatten();
-        calls.map(|call| {
-            let result = if call["works"] == true { "passed" } else { "failed" };
-            let latency = duration(call["took_ms"].as_u64().unwrap_or(0).saturating_mul(1_000));
-            [cell(&one["target"]), cell(&call["call"]), result.to_owned(), latency, cell(&call["why"])]
-        })
-    });
-    table(&["TARGET", "TEST", "RESULT", "LATENCY", "ERROR"], rows.collect::<Vec<_>>())
+pub(super) async fn put(context: &Context, model: &str, body: &SetModelRequest) -> Result<(), Failure> {
+    let details = save(context, model, body).await?;
+    context.output.show(&details, |details| render_model(details, Vec::new()))
 }
 
 #[derive(Debug, Subcommand)]
@@ -508,16 +444,16 @@ impl AliasCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             AliasCommand::List => {
-                let all: Value = context.client.json(Call::get(&["models"])).await?;
-                context.output.show(&all["aliases"], alias_table)
+                let list = context.client.call(definitions::LIST.request()).await?;
+                context.output.show(&list.json()["aliases"], |_| render_aliases(&list.aliases))
             }
             AliasCommand::Set { alias, model, over_file } => {
-                let body = json!({ "model": model, "over_file": over_file });
-                let set: Value = context.client.json(Call::put(&["aliases", &alias], &body)).await?;
+                let body = SetAliasRequest { model: model.clone(), over_file };
+                let set = context.client.call(aliases::SET.with_body(&body).at(&alias)).await?;
                 context.output.show(&set, |_| format!("Alias \"{alias}\" now points to model \"{model}\"."))
             }
             AliasCommand::Delete { alias } => {
-                let removed: Value = context.client.json(Call::delete(&["aliases", &alias])).await?;
+                let removed = context.client.call(aliases::DELETE.request().at(&alias)).await?;
                 context.output.show(&removed, |_| format!("Deleted alias \"{alias}\"."))
             }
         }
@@ -527,13 +463,17 @@ impl AliasCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_value_is_parsed_as_toml_or_else_as_text() {
-        let of = |text: &str| setting(text).unwrap().1;
-        assert_eq!((of("max_rps=5"), of("cache = off")), (json!(5), json!("off")));
-        assert_eq!((of("takes=[\"vision\"]"), of("base_url=http://a/v1")), (json!(["vision"]), json!("http://a/v1")));
-        assert_eq!(of("max_rps="), Value::Null);
+        let parse = |text: &str| setting(text).unwrap().1;
+        assert_eq!((parse("max_rps=5"), parse("cache = off")), (json!(5), json!("off")));
+        assert_eq!(
+            (parse("takes=[\"vision\"]"), parse("base_url=http://a/v1")),
+            (json!(["vision"]), json!("http://a/v1"))
+        );
+        assert_eq!(parse("max_rps="), Value::Null);
         assert!(setting("max_rps").is_err());
     }
 

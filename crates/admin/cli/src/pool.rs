@@ -7,7 +7,6 @@ use super::output::table;
 use admin_api::limits::pools::{self, ModelLimitValues, ModelLimits, UpdateModelLimitsRequest};
 use base::format;
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
 const TOKENS_HEADING: &str = "Token limits";
 const REQUESTS_HEADING: &str = "Request limits";
@@ -174,18 +173,6 @@ pub(super) fn show(pools: &[ModelLimits]) -> String {
             ]
         }),
     )
-}
-
-/// Reads the limits of a model or a target from a response of `/models`.
-// LEGACY
-pub(super) fn read_limits(name: String, shown: &Value) -> ModelLimits {
-    ModelLimits {
-        model: name,
-        limits: serde_json::from_value(shown["limits"].clone()).unwrap_or_default(),
-        sources: serde_json::from_value(shown["sources"].clone()).unwrap_or_default(),
-        set_by: serde_json::from_value(shown["set_by"].clone()).unwrap_or_default(),
-        ..ModelLimits::default()
-    }
 }
 
 /// Returns a table with one row for each limit.

@@ -1,15 +1,15 @@
 //! `gateway model target`: manages a model's targets and their provider API keys while the gateway is running.
 
-use super::client::Call;
 use super::failure::Failure;
 use super::model::{self, UpstreamArgs};
-use super::output::{cell, table};
-use super::time_range::entries;
+use super::output::{table, text_cell};
 use super::{Context, circuit};
-use admin::{TargetKeyOutcome, TargetKeyView};
+use admin_api::models::definitions::{self, ModelTarget, SetModelRequest};
+use admin_api::models::target_keys::{self, SetTargetKeyRequest, TargetKey, TargetKeyOptions};
+use admin_api::{JsonObject, Patch};
 use clap::{Args, Subcommand};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::io::{IsTerminal, Read, Write, stderr, stdin};
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ pub(super) enum TargetCommand {
         /// Name of the new target, used in response headers and metrics.
         target: String,
         #[command(flatten)]
-        what: UpstreamArgs,
+        settings: UpstreamArgs,
         /// Skip the connection test.
         #[arg(long)]
         untested: bool,
@@ -55,7 +55,7 @@ pub(super) enum TargetCommand {
         /// Target name.
         target: String,
         #[command(flatten)]
-        what: UpstreamArgs,
+        settings: UpstreamArgs,
         /// Skip the connection test.
         #[arg(long)]
         untested: bool,
@@ -85,7 +85,7 @@ pub(super) enum TargetKeyCommand {
     #[command(after_help = KEY_EXAMPLES)]
     Set {
         #[command(flatten)]
-        which: TargetSelector,
+        selector: TargetSelector,
         /// File that contains the new provider API key. Defaults to standard input.
         #[arg(long, value_name = "PATH")]
         key_file: Option<PathBuf>,
@@ -93,7 +93,7 @@ pub(super) enum TargetKeyCommand {
     /// Revert a target (provider endpoint) to the provider API key that is set in its configuration.
     Unset {
         #[command(flatten)]
-        which: TargetSelector,
+        selector: TargetSelector,
     },
 }
 
@@ -109,76 +109,100 @@ pub(super) struct TargetSelector {
     untested: bool,
 }
 
+/// A target with its model and the state of its circuit breaker.
+#[derive(Serialize)]
+struct TargetRow {
+    #[serde(flatten)]
+    target: ModelTarget,
+    model: String,
+    circuit: Option<String>,
+}
+
 /// Lists the targets of one model, or of all models.
 async fn list(context: &Context, model: Option<&str>) -> Result<(), Failure> {
-    let all: Value = match model {
-        Some(model) => {
-            let shown: Value = context.client.json(Call::get(&["models", model])).await?;
-            json!({ "models": [shown] })
+    let models = match model {
+        Some(model) => vec![context.client.call(definitions::GET.request().at(model)).await?.into_inner().summary],
+        None => {
+            let list = context.client.call(definitions::LIST.request()).await?.into_inner();
+            list.models.into_iter().map(|entry| entry.summary).collect()
         }
-        None => context.client.json(Call::get(&["models"])).await?,
     };
     let circuits = circuit::fetch_all(context).await?;
-    let mut targets = Vec::new();
-    for model in entries(&all, "models") {
-        for target in entries(model, "targets") {
-            let found = circuits.iter().find(|circuit| target["name"] == circuit.target.as_str());
-            let mut target = target.clone();
-            target["model"] = model["name"].clone();
-            target["circuit"] = found.map(|circuit| circuit.state.clone()).into();
-            targets.push(target);
+    let mut rows = Vec::new();
+    for model in models {
+        for target in model.targets {
+            let found = circuits.iter().find(|circuit| circuit.target == target.name);
+            let circuit = found.map(|circuit| circuit.state.clone());
+            rows.push(TargetRow { target, model: model.name.clone(), circuit });
         }
     }
-    context.output.show(&targets, |targets| {
-        let fields = ["model", "name", "dialect", "base_url", "circuit"];
-        let rows = targets.iter().map(|target| fields.map(|field| cell(&target[field])));
+    context.output.show(&rows, |rows| {
+        let rows = rows.iter().map(|TargetRow { target, model, circuit }| {
+            let circuit = circuit.as_deref().unwrap_or_default();
+            [model.as_str(), &target.name, &target.dialect, &target.base_url, circuit].map(text_cell)
+        });
         table(&["MODEL", "TARGET", "API FORMAT", "BASE URL", "CIRCUIT BREAKER"], rows)
+    })
+}
+
+/// Returns the request that creates or updates a target.
+fn set_request(
+    name: String,
+    settings: UpstreamArgs,
+    untested: bool,
+    over_file: bool,
+) -> Result<SetModelRequest, Failure> {
+    let mut target = settings.table(&name)?;
+    target.insert("name".to_owned(), name.into());
+    Ok(SetModelRequest {
+        new: Patch::Keep,
+        over_file,
+        untested,
+        set: JsonObject::new(),
+        target: Some(target),
+        without_target: None,
+        version: None,
     })
 }
 
 impl TargetCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let upstream = |name: String, what: UpstreamArgs| {
-            let mut table = what.table(&name)?;
-            table.insert("name".to_owned(), name.into());
-            Ok::<_, Failure>(table)
-        };
-        let run = match self {
-            TargetCommand::Key { run } => run,
-            TargetCommand::List { model } => return list(context, model.as_deref()).await,
-            TargetCommand::Create { model, target, what, untested, over_file } => {
-                let target = upstream(target, what)?;
-                let body = json!({ "target": target, "untested": untested, "over_file": over_file });
-                return model::put(context, &model, &body).await;
+        match self {
+            TargetCommand::Key { run } => run.run(context).await,
+            TargetCommand::List { model } => list(context, model.as_deref()).await,
+            TargetCommand::Create { model, target, settings, untested, over_file } => {
+                model::put(context, &model, &set_request(target, settings, untested, over_file)?).await
             }
-            TargetCommand::Update { model, target, what, untested } => {
-                let body = json!({ "target": upstream(target, what)?, "untested": untested });
-                return model::put(context, &model, &body).await;
+            TargetCommand::Update { model, target, settings, untested } => {
+                model::put(context, &model, &set_request(target, settings, untested, false)?).await
             }
             TargetCommand::Delete { model, target } => {
                 context.confirm(&format!("This deletes target \"{target}\" from model \"{model}\""), &target)?;
-                return model::put(context, &model, &json!({ "without_target": target, "untested": true })).await;
+                let body =
+                    SetModelRequest { without_target: Some(target), untested: true, ..SetModelRequest::default() };
+                model::put(context, &model, &body).await
             }
-        };
-        let changed: TargetKeyOutcome = match run {
+        }
+    }
+}
+
+impl TargetKeyCommand {
+    async fn run(self, context: &Context) -> Result<(), Failure> {
+        let request = match self {
             TargetKeyCommand::List => {
-                let all: Value = context.client.json(Call::get(&["target-keys"])).await?;
-                let rows: Vec<TargetKeyView> = serde_json::from_value(all["target_keys"].clone())
-                    .map_err(|error| Failure::unexpected_response(&error))?;
-                return context.output.show(&all, |_| render_keys(&rows));
+                let list = context.client.call(target_keys::LIST.request()).await?;
+                return context.output.show(&list, |list| render_keys(&list.target_keys));
             }
-            TargetKeyCommand::Set { which: TargetSelector { target, only, untested }, key_file } => {
-                let key = read_key(key_file.as_deref(), &target)?;
-                let body = json!({ "key": key, "only": only, "untested": untested });
-                context.client.json(Call::put(&["target-keys", &target], &body)).await?
+            TargetKeyCommand::Set { selector: TargetSelector { target, only, untested }, key_file } => {
+                let key = Some(read_key(key_file.as_deref(), &target)?);
+                let body = SetTargetKeyRequest { key, options: TargetKeyOptions { only, untested } };
+                target_keys::SET.with_body(&body).at(target)
             }
-            TargetKeyCommand::Unset { which: TargetSelector { target, only, untested } } => {
-                let path = ["target-keys", target.as_str()];
-                let call = Call::delete(&path);
-                let call = call.query("only", only.then_some(true)).query("untested", untested.then_some(true));
-                context.client.json(call).await?
+            TargetKeyCommand::Unset { selector: TargetSelector { target, only, untested } } => {
+                target_keys::UNSET.with_query(&TargetKeyOptions { only, untested }).at(target)
             }
         };
+        let changed = context.client.call(request).await?;
         context.output.show(&changed, |changed| {
             let tested = match &changed.untested_because {
                 None => "The provider accepted the key.".to_owned(),
@@ -198,9 +222,9 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
             text = read.map_err(|error| Failure::file("read", path, &error))?;
         }
         None if stdin().is_terminal() => {
-            let asked = write!(stderr(), "Provider API key for \"{target}\": ").and_then(|()| stderr().flush());
+            let prompted = write!(stderr(), "Provider API key for \"{target}\": ").and_then(|()| stderr().flush());
             let _silence = EchoGuard::disable_echo();
-            asked.and_then(|()| stdin().read_line(&mut text)).map_err(Failure::io)?;
+            prompted.and_then(|()| stdin().read_line(&mut text)).map_err(Failure::io)?;
         }
         None => drop(stdin().read_to_string(&mut text).map_err(Failure::io)?),
     }
@@ -236,21 +260,20 @@ impl Drop for EchoGuard {
     }
 }
 
-fn render_keys(keys: &[TargetKeyView]) -> String {
+fn render_keys(keys: &[TargetKey]) -> String {
     let rows = keys.iter().map(|key| {
         let has_it: Vec<String> = key.nodes.iter().filter(|node| node.has_it).map(|node| node.id.to_string()).collect();
         let others = key.nodes.iter().filter_map(|node| Some(format!("{}: {}", node.id, node.why.as_ref()?)));
         let others: Vec<String> = others.collect();
-        let cell = |text: &str| cell(&Value::from(text));
         [
             key.pool.clone(),
             key.target.clone(),
             key.source.clone(),
-            cell(&key.set_at),
-            cell(&key.by),
-            cell(key.fallback_until.as_deref().unwrap_or_default()),
-            cell(&has_it.join(",")),
-            cell(&others.join("; ")),
+            text_cell(key.set_at.as_str()),
+            text_cell(key.by.as_str()),
+            text_cell(key.fallback_until.as_deref()),
+            text_cell(has_it.join(",").as_str()),
+            text_cell(others.join("; ").as_str()),
         ]
     });
     table(&["MODEL", "TARGET", "KEY SOURCE", "SET AT", "SET BY", "OLD KEY KEPT UNTIL", "NODES", "MISSING ON"], rows)
@@ -259,7 +282,7 @@ fn render_keys(keys: &[TargetKeyView]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use admin::TargetKeyNode;
+    use admin_api::models::target_keys::TargetKeyNode;
 
     #[test]
     fn a_key_is_one_line_that_lists_the_nodes_missing_it() {
@@ -269,7 +292,7 @@ mod tests {
             TargetKeyNode { id: 2, has_it: true, why: None },
             TargetKeyNode { id: 3, has_it: false, why },
         ];
-        let key = TargetKeyView {
+        let key = TargetKey {
             pool: "gpt-4".into(),
             target: "east".into(),
             source: "command".into(),
@@ -278,8 +301,8 @@ mod tests {
             fallback_until: None,
             nodes,
         };
-        let shown = render_keys(&[key]);
-        let line = shown.lines().nth(1).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+        let text = render_keys(&[key]);
+        let line = text.lines().nth(1).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(line, "gpt-4 east command 2026-12-20 12:00:00 UTC root - 1,2 3: it does not answer in time");
     }
 

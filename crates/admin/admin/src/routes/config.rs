@@ -4,19 +4,24 @@
 //! are never shown, and an omitted key keeps its value.
 
 use super::Admin;
-use super::fields::{Fields, version};
+use super::fields::expected_version;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::models::commit_change;
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, json};
+use crate::error::AdminError;
 use crate::limits::model_limits::{EditPlan, specified_keys, with_current_limits};
 use crate::settings::model_documents::{Edit, ModelEdit};
 use crate::settings::model_edits;
 use crate::settings::model_history::{self, Change};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::settings::redacted_settings::redact_table;
+use admin_api::JsonObject;
+use admin_api::models::config::{
+    ApplyConfigRequest, ConfigChange, ConfigExport, ConfigHistory, ConfigOutcome, ConfigVersion, ExportConfigQuery,
+    RollBackConfigRequest,
+};
+use axum::extract::State;
 use gateway_config::{AddedAlias, AddedModel, AddedModels, redact};
-use http::{StatusCode, Uri};
-use serde_json::{Map, Value, json as value};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::format::rfc3339;
@@ -27,21 +32,19 @@ const BODY_MAX: usize = 8 << 20;
 /// The key in a model's table that makes the model override the configuration files.
 const OVERRIDE_KEY: &str = "over_file";
 
-pub(super) async fn export(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
+pub(super) async fn export(State(admin): State<Admin>, input: Input<ExportConfigQuery>) -> Outcome<ConfigExport> {
     // The list is opt-in, so that the plain response remains a valid body for `PUT /config`.
-    let lists_keys = Fields::from_query(&uri)?.flag("omitted_keys")?;
+    let ExportConfigQuery { omitted_keys: lists_keys } = input.lenient_query()?;
     admin.capacity.try_catch_up().await;
     let configured = admin.app.pools.served_config();
     let added = with_current_limits(admin.settings.models.limits(), &configured.file, &configured.added);
     let (version, _) = admin.settings.models.sync_status().await;
-    let models: Map<String, Value> = added.models.iter().map(|(name, model)| (name.clone(), table(model))).collect();
-    let aliases: Map<String, Value> =
-        configured.added.aliases.iter().map(|(alias, to)| (alias.clone(), to.model.as_str().into())).collect();
-    let mut body = value!({ "version": version, "models": models, "aliases": aliases });
-    if lists_keys {
-        body["omitted_keys"] = omitted_keys(&configured.added).into();
-    }
-    Ok(json(StatusCode::OK, &body))
+    Ok(Reply::ok(&ConfigExport {
+        version,
+        models: added.models.iter().map(|(name, model)| (name.clone(), table(model))).collect(),
+        aliases: configured.added.aliases.iter().map(|(alias, to)| (alias.clone(), to.model.clone())).collect(),
+        omitted_keys: lists_keys.then(|| omitted_keys(&configured.added)),
+    }))
 }
 
 /// Lists each `MODEL` and `MODEL@TARGET` whose API key an export omits.
@@ -63,37 +66,33 @@ fn is_reference(key: &Value) -> bool {
     key.as_str().is_some_and(|key| key.starts_with("secret:"))
 }
 
-pub(super) async fn history(State(admin): State<Admin>) -> Response {
-    let changes = admin.settings.models.history().await;
-    let shown = changes.iter().rev().map(|change| {
-        let what = differences(&change.before, &change.after);
-        value!({ "version": change.number, "at": rfc3339(change.at_us), "by": change.by, "changes": what })
+pub(super) async fn history(State(admin): State<Admin>, _: Input) -> Outcome<ConfigHistory> {
+    let versions = admin.settings.models.history().await.into_iter().rev().map(|change| ConfigVersion {
+        version: change.number,
+        at: rfc3339(change.at_us),
+        by: change.by,
+        changes: differences(&change.before, &change.after),
     });
-    json(StatusCode::OK, &value!({ "history": shown.collect::<Vec<_>>() }))
+    Ok(Reply::ok(&ConfigHistory { history: versions.collect() }))
 }
 
 /// Replaces all added models and aliases with those in the request.
 pub(super) async fn apply(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_large_body(body, BODY_MAX).await?;
-    let version = version(&mut fields, &head.headers)?;
-    let models = fields.table("models")?;
-    let aliases = fields.table("aliases")?;
-    let dry_run = fields.flag("dry_run")?;
-    fields.finish()?;
+    mut input: BodyInput<ApplyConfigRequest>,
+) -> Outcome<ConfigOutcome> {
+    let ApplyConfigRequest { models, aliases, dry_run, version } = input.large_body(BODY_MAX).await?;
+    let version = expected_version(version, &input.head.headers)?;
     let mut all = AddedModels::default();
-    for (name, table) in models.unwrap_or_default() {
+    for (name, table) in models {
         let Value::Object(mut table) = table else {
             return Err(AdminError::invalid("models", format!("The settings of model \"{name}\" must be a table.")));
         };
         let over_file = table.remove(OVERRIDE_KEY).is_some_and(|over| over == true);
         all.models.insert(name, AddedModel { over_file, fields: table });
     }
-    for (alias, model) in aliases.unwrap_or_default() {
+    for (alias, model) in aliases {
         let Value::String(model) = model else {
             return Err(AdminError::invalid(
                 "aliases",
@@ -112,18 +111,15 @@ pub(super) async fn apply(
 pub(super) async fn rollback(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let to = fields.unsigned("to", u64::MAX)?;
-    let dry_run = fields.flag("dry_run")?;
+    mut input: BodyInput<RollBackConfigRequest>,
+) -> Outcome<ConfigOutcome> {
+    let RollBackConfigRequest { to, dry_run } = input.body().await?;
     let to = to.ok_or_else(|| {
         AdminError::invalid(
             "to",
             "Specify the version to roll back to. Run `gateway config history` to list the versions.",
         )
     })?;
-    fields.finish()?;
     let history: Vec<Change> = admin.settings.models.history().await;
     let edit: Edit = Arc::new(move |added, _| {
         let newest = history.last().map_or(0, |change| change.number);
@@ -148,8 +144,8 @@ async fn apply_edit(
     edit: ModelEdit,
     version: Option<u64>,
     dry_run: bool,
-    noted: (&str, &str),
-) -> Result<Response, AdminError> {
+    audit_subject: (&str, &str),
+) -> Outcome<ConfigOutcome> {
     admin.capacity.try_catch_up().await;
     let before = admin.app.pools.served_config();
     let mut after = before.added.clone();
@@ -162,38 +158,48 @@ async fn apply_edit(
         admin.settings.models.check(&after)?;
         admin.settings.models.sync_status().await.0
     } else {
-        let detail = value!({ "changes": changes.len() });
-        commit_change(admin, who, edit, version, noted, detail).await?
+        let detail = json!({ "changes": changes.len() });
+        commit_change(admin, who, edit, version, audit_subject, detail).await?
     };
-    Ok(json(StatusCode::OK, &value!({ "version": version, "dry_run": dry_run, "changes": changes })))
+    Ok(Reply::ok(&ConfigOutcome { version, dry_run, changes }))
 }
 
 /// Lists the differences entry by entry. For API keys, only the fact that they differ is reported.
-fn differences(before: &AddedModels, after: &AddedModels) -> Vec<Value> {
+fn differences(before: &AddedModels, after: &AddedModels) -> Vec<ConfigChange> {
     let mut all = Vec::new();
     for name in before.models.keys().chain(after.models.keys()).collect::<BTreeSet<_>>() {
         let old = before.models.get(name);
         let new = after.models.get(name);
         if old != new {
-            let was = old.map(table);
-            let is = new.map(table);
-            let has_other_key = old.is_some() && new.is_some() && was == is;
-            all.push(value!({ "model": name, "before": was, "after": is, "other_key": has_other_key }));
+            let before = old.map(table);
+            let after = new.map(table);
+            all.push(ConfigChange {
+                model: Some(name.clone()),
+                alias: None,
+                other_key: Some(before == after),
+                before: before.into(),
+                after: after.into(),
+            });
         }
     }
     for alias in before.aliases.keys().chain(after.aliases.keys()).collect::<BTreeSet<_>>() {
         let model = |all: &AddedModels| all.aliases.get(alias).map(|to| to.model.clone());
         if model(before) != model(after) {
-            all.push(value!({ "alias": alias, "before": model(before), "after": model(after) }));
+            all.push(ConfigChange {
+                model: None,
+                alias: Some(alias.clone()),
+                before: model(before).into(),
+                after: model(after).into(),
+                other_key: None,
+            });
         }
     }
     all
 }
 
 /// Returns a model's table without its API keys and with its URLs redacted.
-fn table(model: &AddedModel) -> Value {
-    let without_key =
-        |table: &mut Map<String, Value>| table.retain(|name, value| name != "api_key" || is_reference(value));
+fn table(model: &AddedModel) -> JsonObject {
+    let without_key = |table: &mut JsonObject| table.retain(|name, value| name != "api_key" || is_reference(value));
     let mut fields = model.fields.clone();
     without_key(&mut fields);
     let targets = fields.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten();
@@ -201,5 +207,5 @@ fn table(model: &AddedModel) -> Value {
     if model.over_file {
         fields.insert(OVERRIDE_KEY.to_owned(), true.into());
     }
-    redact::json(fields.into())
+    redact_table(fields)
 }

@@ -2,36 +2,40 @@
 //! at runtime.
 
 use super::Admin;
-use super::fields::{Fields, PathName, version};
+use super::fields::{PathName, expected_version};
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, json};
+use crate::error::AdminError;
 use crate::limits::model_limits::show_active_limits;
 use crate::settings::documents::NodeSyncStatus;
 use crate::settings::model_documents::{Edit, ModelEdit};
 use crate::settings::model_edits::{self, ModelChange};
 use crate::settings::model_validation;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::settings::redacted_settings::redact_table;
+use admin_api::models::aliases::{AliasAssignment, AliasDeletion, ModelAlias, SetAliasRequest};
+use admin_api::models::definitions::{
+    ModelCapacity, ModelDeletion, ModelDetails, ModelList, ModelListEntry, ModelSummary, ModelSyncStatus, ModelTarget,
+    ModelTest, SetModelRequest, TargetTest, TargetTestCall,
+};
+use axum::extract::State;
 use engine::replicas::Replica;
 use engine::routing;
 use engine::upstream::ModelCheckResult;
 use gateway_config::{Origin, Pool, Target, redact};
-use http::StatusCode;
-use serde_json::{Value, json as value};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use store::identity::ExternalChange;
 
 /// The maximum body size, which is enough for a model with all its targets.
 const BODY_MAX: usize = 1 << 20;
 
-pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ModelList> {
     admin.capacity.try_catch_up().await;
     let configured = admin.app.pools.served_config();
     let without_price = admin.prices.unpriced_models();
-    let models = configured.served.pools().map(|(name, pool)| {
-        let mut shown = summary(&admin, name, pool, configured.file.origin(name, &configured.added));
-        shown["has_price"] = (!without_price.iter().any(|model| model == name)).into();
-        shown
+    let models = configured.served.pools().map(|(name, pool)| ModelListEntry {
+        summary: summary(&admin, name, pool, configured.file.origin(name, &configured.added)),
+        has_price: !without_price.iter().any(|model| model == name),
     });
     let aliases = configured.served.aliases.iter().map(|(alias, model)| {
         let in_file = configured.file.aliases.contains_key(alias);
@@ -41,43 +45,51 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
             Some(_) if !in_file => Origin::Cluster,
             _ => Origin::File,
         };
-        value!({ "alias": alias, "model": model, "from": origin })
+        ModelAlias { alias: alias.clone(), model: model.clone(), from: origin_name(origin) }
     });
-    let (models, aliases): (Vec<Value>, Vec<Value>) = (models.collect(), aliases.collect());
+    let models = models.collect();
+    let aliases = aliases.collect();
     let (version, nodes) = admin.settings.models.sync_status().await;
-    let node = |NodeSyncStatus { id, has_it, why, .. }| value!({ "id": id, "has_them": has_it, "why": why });
-    let nodes: Vec<Value> = nodes.into_iter().map(node).collect();
-    let problems: Vec<String> = configured.problems.iter().map(ToString::to_string).collect();
-    let body =
-        value!({ "version": version, "models": models, "aliases": aliases, "nodes": nodes, "problems": problems });
-    Ok(json(StatusCode::OK, &body))
+    let node = |NodeSyncStatus { id, has_it, why, .. }| ModelSyncStatus { id, has_them: has_it, why };
+    let nodes = nodes.into_iter().map(node).collect();
+    let problems = configured.problems.iter().map(ToString::to_string).collect();
+    Ok(Reply::ok(&ModelList { version, models, aliases, nodes, problems }))
 }
 
-fn summary(admin: &Admin, name: &str, pool: &Pool, from: Origin) -> Value {
+fn origin_name(origin: Origin) -> String {
+    let name = match origin {
+        Origin::File => "file",
+        Origin::Cluster => "cluster",
+        Origin::ClusterOverFile => "cluster_over_file",
+    };
+    name.to_owned()
+}
+
+fn summary(admin: &Admin, name: &str, pool: &Pool, origin: Origin) -> ModelSummary {
     let targets = pool.targets(name).into_iter().map(|target| {
-        let there = if target.upstream_model.is_empty() { name } else { &target.upstream_model };
-        let shown = value!({
-            "name": target.name, "dialect": target.dialect, "base_url": short_url(&target.base_url), "auth": target.auth,
-            "computes_in": target.location().processing_regions(there).collect::<Vec<_>>(),
-        });
-        match target.own_pool(name) {
-            Some(own_pool) => with_limits(admin, &own_pool, shown),
-            None => shown,
+        let upstream_model = if target.upstream_model.is_empty() { name } else { &target.upstream_model };
+        ModelTarget {
+            name: target.name.clone(),
+            dialect: target.dialect.name().to_owned(),
+            base_url: short_url(&target.base_url),
+            auth: target.auth.name().to_owned(),
+            computes_in: target.location().processing_regions(upstream_model).map(str::to_owned).collect(),
+            capacity: target.own_pool(name).and_then(|own_pool| capacity(admin, &own_pool)).unwrap_or_default(),
         }
     });
-    let shown =
-        value!({ "name": name, "from": from, "targets": targets.collect::<Vec<_>>(), "fallback": pool.fallback });
-    with_limits(admin, name, shown)
+    ModelSummary {
+        name: name.to_owned(),
+        from: origin_name(origin),
+        targets: targets.collect(),
+        fallback: pool.fallback.clone(),
+        capacity: capacity(admin, name).unwrap_or_default(),
+    }
 }
 
-/// Adds a pool's limits in effect and their sources, in the fields that `/pools` uses.
-fn with_limits(admin: &Admin, pool: &str, mut shown: Value) -> Value {
-    if let Some(view) = admin.capacity.local_pool(pool) {
-        shown["limits"] = value!(view.limits);
-        shown["sources"] = value!(view.sources);
-        shown["set_by"] = value!(view.set_by);
-    }
-    shown
+/// Returns a pool's limits in effect and their sources, in the fields that `/pools` uses.
+fn capacity(admin: &Admin, pool: &str) -> Option<ModelCapacity> {
+    let view = admin.capacity.local_pool(pool)?;
+    Some(ModelCapacity { limits: Some(view.limits), sources: Some(view.sources), set_by: Some(view.set_by) })
 }
 
 /// Returns a redacted URL without its query, for lists.
@@ -85,24 +97,22 @@ fn short_url(url: &str) -> String {
     redact::url(url).split('?').next().unwrap_or_default().to_owned()
 }
 
-pub(super) async fn show(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
+pub(super) async fn show(State(admin): State<Admin>, PathName(name): PathName, _: Input) -> Outcome<ModelDetails> {
     admin.capacity.try_catch_up().await;
-    let shown = model_json(&admin, &name).ok_or_else(|| AdminError::not_found("model", &name))?;
-    Ok(json(StatusCode::OK, &shown))
+    Ok(Reply::ok(&details(&admin, &name).ok_or_else(|| AdminError::not_found("model", &name))?))
 }
 
-fn model_json(admin: &Admin, name: &str) -> Option<Value> {
+fn details(admin: &Admin, name: &str) -> Option<ModelDetails> {
     let configured = admin.app.pools.served_config();
     let pool = configured.served.provider.local.pools.get(name)?;
-    let mut shown = summary(admin, name, pool, configured.file.origin(name, &configured.added));
+    let summary = summary(admin, name, pool, configured.file.origin(name, &configured.added));
     let mut table = pool.display_settings();
     if !pool.targets.is_empty() {
         table.insert("targets".to_owned(), pool.display_targets(name).into());
     }
     let capacity = &admin.capacity;
     show_active_limits(name, &mut table, |pool| Some((capacity.seeds.get(pool)?, capacity.local_pool(pool)?.limits)));
-    shown["set"] = redact::json(table.into());
-    Some(shown)
+    Some(ModelDetails { summary, set: redact_table(table), tried: Vec::new() })
 }
 
 /// Creates a model or updates its settings.
@@ -110,20 +120,12 @@ pub(super) async fn set(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_large_body(body, BODY_MAX).await?;
-    let version = version(&mut fields, &head.headers)?;
-    let change = ModelChange {
-        is_new: if fields.has("new") { Some(fields.flag("new")?) } else { None },
-        over_file: fields.flag("over_file")?,
-        set: fields.table("set")?.unwrap_or_default(),
-        target: fields.table("target")?,
-        without_target: fields.text("without_target")?,
-    };
-    let untested = fields.flag("untested")?;
-    fields.finish()?;
+    mut input: BodyInput<SetModelRequest>,
+) -> Outcome<ModelDetails> {
+    let SetModelRequest { new, over_file, untested, set, target, without_target, version } =
+        input.large_body(BODY_MAX).await?;
+    let version = expected_version(version, &input.head.headers)?;
+    let change = ModelChange { is_new: new.into_value_or_empty(), over_file, set, target, without_target };
     if change.target.as_ref().is_some_and(|target| target.get("name").and_then(Value::as_str).is_none()) {
         return Err(AdminError::invalid("target", "The target must have a `name`."));
     }
@@ -132,11 +134,7 @@ pub(super) async fn set(
     let edit = model_edits::set(name.clone(), change)?;
     let tried = if untested { Vec::new() } else { test_before_change(&admin, &who, &name, &edit).await? };
     commit_change(&admin, who, ModelEdit { edit, named }, version, ("model.set", &name), detail).await?;
-    let mut body = model_json(&admin, &name).ok_or(AdminError::Internal)?;
-    if !tried.is_empty() {
-        body["tried"] = value!(tried);
-    }
-    Ok(json(StatusCode::OK, &body))
+    Ok(Reply::ok(&ModelDetails { tried, ..details(&admin, &name).ok_or(AdminError::Internal)? }))
 }
 
 /// Tests a model's targets before any client request is routed to them. The change is rejected if a target fails every
@@ -146,7 +144,7 @@ async fn test_before_change(
     who: &AdminPrincipal,
     name: &str,
     edit: &Edit,
-) -> Result<Vec<Value>, AdminError> {
+) -> Result<Vec<TargetTest>, AdminError> {
     let before = admin.app.pools.served_config();
     let mut added = before.added.clone();
     edit(&mut added, &before)?;
@@ -171,15 +169,22 @@ async fn test_before_change(
     let targets: Vec<_> = pool.targets.iter().filter(is_testable).cloned().collect();
     audit_test(admin, who, name, &targets).await;
     for target in &targets {
-        let tried = admin.app.client.check_model(target, name).await;
-        if let Some(ModelCheckResult { why: Some(why), .. }) = tried.iter().find(|one| !one.works)
-            && !tried.iter().any(|one| one.works)
+        let test = test_target(admin, target, name).await;
+        if test.calls.iter().all(|call| !call.works)
+            && let Some(cause) = test.calls.first().and_then(|call| call.why.as_ref())
         {
-            return Err(AdminError::invalid("target", test_failure(&target.name, why)));
+            return Err(AdminError::invalid("target", test_failure(&target.name, cause)));
         }
-        all.push(value!({ "target": &*target.name, "calls": tried }));
+        all.push(test);
     }
     Ok(all)
+}
+
+async fn test_target(admin: &Admin, target: &routing::Target, model: &str) -> TargetTest {
+    let results = admin.app.client.check_model(target, model).await;
+    let call =
+        |ModelCheckResult { call, works, why, took_ms }| TargetTestCall { call: call.to_owned(), works, why, took_ms };
+    TargetTest { target: target.name.to_string(), calls: results.into_iter().map(call).collect() }
 }
 
 /// Returns the error message for a target that failed its test.
@@ -196,7 +201,8 @@ pub(super) async fn test(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-) -> Result<Response, AdminError> {
+    _: Input,
+) -> Outcome<ModelTest> {
     let found = admin.app.pools.find(&name).ok_or_else(|| AdminError::not_found("model", &name))?;
     let mut targets = Vec::new();
     let pool = &found.pool;
@@ -204,14 +210,13 @@ pub(super) async fn test(
     let replicas = first.base().map(|base| admin.app.replicas.ready_replicas(&pool.label, base)).unwrap_or_default();
     let at_replica =
         |replica: Replica| admin.app.pools.target_at(pool, replica.name(&first.name), &replica.base).map(Arc::new);
-    let of_replicas: Vec<_> = replicas.into_iter().filter_map(at_replica).collect();
-    let tested = if of_replicas.is_empty() { &pool.targets } else { &of_replicas };
+    let replica_targets: Vec<_> = replicas.into_iter().filter_map(at_replica).collect();
+    let tested = if replica_targets.is_empty() { &pool.targets } else { &replica_targets };
     audit_test(&admin, &who, &name, tested).await;
     for target in tested {
-        let calls = admin.app.client.check_model(target, &found.model).await;
-        targets.push(value!({ "target": &*target.name, "calls": calls }));
+        targets.push(test_target(&admin, target, &found.model).await);
     }
-    Ok(json(StatusCode::OK, &value!({ "model": name, "tried": targets })))
+    Ok(Reply::ok(&ModelTest { model: name, tried: targets }))
 }
 
 /// Writes the audit entry for a test. It precedes the requests, so that it exists even if they fail or the client disconnects.
@@ -228,7 +233,7 @@ async fn audit_test(admin: &Admin, who: &AdminPrincipal, name: &str, targets: &[
         action: "model.test".to_owned(),
         target_kind: "model",
         target_name: name.to_owned(),
-        detail: value!({ "targets": targets.iter().map(describe).collect::<Vec<_>>() }),
+        detail: json!({ "targets": targets.iter().map(describe).collect::<Vec<_>>() }),
     };
     admin.identity.record_audit(entry).await;
 }
@@ -237,22 +242,22 @@ pub(super) async fn remove(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-) -> Result<Response, AdminError> {
-    commit_change(&admin, who, model_edits::remove(name.clone()), None, ("model.remove", &name), value!({})).await?;
-    Ok(json(StatusCode::OK, &value!({ "name": name, "removed": true, "now": model_json(&admin, &name) })))
+    _: Input,
+) -> Outcome<ModelDeletion> {
+    commit_change(&admin, who, model_edits::remove(name.clone()), None, ("model.remove", &name), json!({})).await?;
+    Ok(Reply::ok(&ModelDeletion { now: details(&admin, &name), name, removed: true }))
 }
 
 pub(super) async fn set_alias(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let model = fields.text("model")?;
-    let over_file = fields.flag("over_file")?;
-    fields.finish()?;
-    let model = model.filter(|model| !model.is_empty()).ok_or_else(|| AdminError::invalid("model", "is required"))?;
+    mut input: BodyInput<SetAliasRequest>,
+) -> Outcome<AliasAssignment> {
+    let SetAliasRequest { model, over_file } = input.body().await?;
+    if model.is_empty() {
+        return Err(AdminError::invalid("model", "is required"));
+    }
     if admin.app.pools.find(&model).is_none() {
         return Err(AdminError::invalid(
             "model",
@@ -260,18 +265,19 @@ pub(super) async fn set_alias(
         ));
     }
     let edit = model_edits::set_alias(name.clone(), model.clone(), over_file);
-    commit_change(&admin, who, edit, None, ("alias.set", &name), value!({ "model": model })).await?;
-    Ok(json(StatusCode::OK, &value!({ "alias": name, "model": model })))
+    commit_change(&admin, who, edit, None, ("alias.set", &name), json!({ "model": model })).await?;
+    Ok(Reply::ok(&AliasAssignment { alias: name, model }))
 }
 
 pub(super) async fn remove_alias(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-) -> Result<Response, AdminError> {
-    commit_change(&admin, who, model_edits::remove_alias(name.clone()), None, ("alias.remove", &name), value!({}))
+    _: Input,
+) -> Outcome<AliasDeletion> {
+    commit_change(&admin, who, model_edits::remove_alias(name.clone()), None, ("alias.remove", &name), json!({}))
         .await?;
-    Ok(json(StatusCode::OK, &value!({ "alias": name, "removed": true })))
+    Ok(Reply::ok(&AliasDeletion { alias: name, removed: true }))
 }
 
 /// Applies a change on all nodes and writes the audit entry.
@@ -302,7 +308,7 @@ pub(super) async fn commit_change(
 
 /// Returns the audit detail of a change, without its secrets.
 fn audit_detail(change: &ModelChange) -> Value {
-    redact::json(value!({
+    redact::json(json!({
         "new": change.is_new, "over_file": change.over_file, "set": change.set,
         "target": change.target, "without_target": change.without_target,
     }))

@@ -1,31 +1,26 @@
 //! `/api/v1/admin/target-keys`: replaces provider API keys while their targets are serving. No response contains a key.
 
 use super::Admin;
-use super::fields::{Fields, PathName};
+use super::fields::PathName;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, json};
+use crate::error::AdminError;
 use crate::targets::key_view::TargetKeyChange;
-use axum::body::Body;
+use admin_api::models::target_keys::{SetTargetKeyRequest, TargetKeyList, TargetKeyOptions, TargetKeyOutcome};
 use axum::extract::State;
-use axum::response::Response;
-use http::{StatusCode, Uri};
 use store::identity::ExternalChange;
 
-pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    json(StatusCode::OK, &serde_json::json!({ "target_keys": admin.settings.target_keys.list().await }))
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<TargetKeyList> {
+    Ok(Reply::ok(&TargetKeyList { target_keys: admin.settings.target_keys.list().await }))
 }
 
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(target): PathName,
     who: AdminPrincipal,
-    body: Body,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(body).await?;
-    let key = fields.text("key")?;
-    let only = fields.flag("only")?;
-    let untested = fields.flag("untested")?;
-    fields.finish()?;
+    mut input: BodyInput<SetTargetKeyRequest>,
+) -> Outcome<TargetKeyOutcome> {
+    let SetTargetKeyRequest { key, options: TargetKeyOptions { only, untested } } = input.body().await?;
     let key = key
         .filter(|key| !key.is_empty())
         .ok_or_else(|| AdminError::invalid("key", "Specify the new provider API key in `key`."))?;
@@ -36,16 +31,13 @@ pub(super) async fn unset(
     State(admin): State<Admin>,
     PathName(target): PathName,
     who: AdminPrincipal,
-    uri: Uri,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(&uri)?;
-    let only = fields.flag("only")?;
-    let untested = fields.flag("untested")?;
-    fields.finish()?;
+    input: Input<TargetKeyOptions>,
+) -> Outcome<TargetKeyOutcome> {
+    let TargetKeyOptions { only, untested } = input.query()?;
     change(&admin, &who, TargetKeyChange { target, key: None, only, untested, by: who.actor.to_string() }).await
 }
 
-async fn change(admin: &Admin, who: &AdminPrincipal, change: TargetKeyChange) -> Result<Response, AdminError> {
+async fn change(admin: &Admin, who: &AdminPrincipal, change: TargetKeyChange) -> Outcome<TargetKeyOutcome> {
     // The route audits only a successful change, but a rejected key has also reached the provider.
     let audit_test = admin.identity.record_audit(ExternalChange {
         actor: who.actor.clone(),
@@ -54,5 +46,5 @@ async fn change(admin: &Admin, who: &AdminPrincipal, change: TargetKeyChange) ->
         target_name: change.target.clone(),
         detail: serde_json::json!({}),
     });
-    Ok(json(StatusCode::OK, &admin.settings.target_keys.change(change, audit_test).await?))
+    Ok(Reply::ok(&admin.settings.target_keys.change(change, audit_test).await?))
 }

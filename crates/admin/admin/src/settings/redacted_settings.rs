@@ -8,6 +8,14 @@ use serde_json::{Map, Value};
 
 type Table = Map<String, Value>;
 
+/// Returns a model's settings with their secrets redacted.
+pub(crate) fn redact_table(table: Table) -> Table {
+    match redact::json(table.into()) {
+        Value::Object(table) => table,
+        _ => unreachable!("redaction changes only strings"),
+    }
+}
+
 /// Returns the value to store for a setting: `given` itself, or the stored value that `given` is the redacted form of.
 ///
 /// # Errors

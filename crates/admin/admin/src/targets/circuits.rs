@@ -1,44 +1,30 @@
 //! Circuit breaker status for operators and metrics, and manual opening and closing of circuit breakers.
 
 use crate::error::AdminError;
+use admin_api::models::circuits::CircuitBreaker;
 use engine::{App, Circuits};
 use ledger::entry::Op;
 use ledger::state::{Circuit, Phase};
 use ledger::time::Stamp;
 use raft::ProposeError;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The status of a target's circuit breaker.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CircuitView {
-    /// The name of the target.
-    pub target: String,
-    /// The state: `closed`, `open` or `half_open`.
-    pub state: String,
-    /// The number of consecutive failures.
-    pub failures: u32,
-    /// Whether an operator opened the circuit breaker.
-    pub by_hand: bool,
-    /// The time for which the circuit breaker has been open.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub open_ms: Option<u64>,
-    /// The time until a probe may be sent; absent while a probe is in flight.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub probe_in_ms: Option<u64>,
-    /// The node whose probe is in flight.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub probe_node: Option<u64>,
-}
+// LEGACY
+pub use admin_api::models::circuits::CircuitBreaker as CircuitView;
 
 /// Returns the circuit breaker status of every target.
-pub(crate) fn all(app: &App) -> Vec<CircuitView> {
+pub(crate) fn all(app: &App) -> Vec<CircuitBreaker> {
     target_names(app).iter().map(|target| for_target(&app.routing_policy.circuits, target)).collect()
 }
 
 /// Opens or closes a target's circuit breaker. Once opened this way, it stays open until it is closed manually.
-pub(crate) async fn set_for_target(app: &App, target: &str, open: bool, by: &str) -> Result<CircuitView, AdminError> {
+pub(crate) async fn set_for_target(
+    app: &App,
+    target: &str,
+    open: bool,
+    by: &str,
+) -> Result<CircuitBreaker, AdminError> {
     if !target_names(app).contains(target) {
         return Err(AdminError::not_found("target", target));
     }
@@ -51,7 +37,7 @@ fn target_names(app: &App) -> BTreeSet<Arc<str>> {
 }
 
 /// Returns the status of a target's circuit breaker in this node's copy of the ledger.
-pub(crate) fn for_target(circuits: &Circuits, target: &str) -> CircuitView {
+pub(crate) fn for_target(circuits: &Circuits, target: &str) -> CircuitBreaker {
     let Some(leader) = circuits.leader() else { return view(target, None, Stamp(0)) };
     let now = leader.stamp();
     leader.with_state(|state| view(target, state.circuit(target), now))
@@ -71,26 +57,26 @@ pub(crate) async fn set(circuits: &Circuits, target: &str, open: bool, by: &str)
 }
 
 /// Builds the operator's view of a circuit breaker.
-pub(crate) fn view(target: &str, circuit: Option<&Circuit>, now: Stamp) -> CircuitView {
-    let closed = CircuitView { target: target.to_owned(), state: "closed".to_owned(), ..CircuitView::default() };
-    let Some(circuit) = circuit else { return closed };
+pub(crate) fn view(target: &str, circuit: Option<&Circuit>, now: Stamp) -> CircuitBreaker {
     let ms = |us: u64| us / 1_000;
-    let (state, open_ms) = match circuit.phase() {
+    let phase = circuit.map_or(Phase::Closed, Circuit::phase);
+    let probe = circuit.and_then(Circuit::probe);
+    let (state, open_ms) = match phase {
         Phase::Closed => ("closed", None),
         Phase::ForcedOpen => ("open", None),
         Phase::Open(since) => {
-            let state = if circuit.probe().is_some() { "half_open" } else { "open" };
+            let state = if probe.is_some() { "half_open" } else { "open" };
             (state, Some(ms(now.0.saturating_sub(since.0))))
         }
     };
-    let waits = circuit.probe_due().filter(|_| circuit.probe().is_none());
-    CircuitView {
+    let probe_due = circuit.and_then(Circuit::probe_due).filter(|_| probe.is_none());
+    CircuitBreaker {
+        target: target.to_owned(),
         state: state.to_owned(),
-        failures: circuit.failures(),
-        by_hand: circuit.phase() == Phase::ForcedOpen,
+        failures: circuit.map_or(0, Circuit::failures),
+        by_hand: phase == Phase::ForcedOpen,
         open_ms,
-        probe_in_ms: waits.map(|due| ms(due.0.saturating_sub(now.0))),
-        probe_node: circuit.probe().map(|probe| probe.id.node.0),
-        ..closed
+        probe_in_ms: probe_due.map(|due| ms(due.0.saturating_sub(now.0))),
+        probe_node: probe.map(|probe| probe.id.node.0),
     }
 }

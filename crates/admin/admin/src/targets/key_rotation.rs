@@ -8,7 +8,8 @@ use crate::error::AdminError;
 use crate::targets::circuits;
 use crate::targets::key_setter::{HttpTarget, KeySetter, inventory, pool_targets, setting};
 use crate::targets::key_store::{Entry, Store, TargetName};
-use crate::targets::key_view::{TargetKeyChange, TargetKeyOutcome, TargetKeyView, view};
+use crate::targets::key_view::{TargetKeyChange, view};
+use admin_api::models::target_keys::{TargetKey, TargetKeyOutcome};
 use engine::App;
 use engine::marketplace::Account;
 use engine::routing::Pool;
@@ -112,11 +113,11 @@ impl TargetKeys {
             return Vec::new();
         }
         let known = self.with_store(|_, store| inventory(store)).await.unwrap_or_default();
-        let asked = others.into_iter().map(|id| {
+        let exchanges = others.into_iter().map(|id| {
             let message = SettingsMessage { given: given.clone(), known: known.clone() };
             async move {
                 let SettingsMessage { given, known } = match group.exchange(id, message, PEER_TIMEOUT).await {
-                    Ok(answer) => answer,
+                    Ok(response) => response,
                     Err(why) => return (id, Err(why)),
                 };
                 if !given.is_empty() {
@@ -129,11 +130,11 @@ impl TargetKeys {
                 (id, Ok(known))
             }
         });
-        join_all(asked).await
+        join_all(exchanges).await
     }
 
     /// Lists the keys that were set by a command, with the nodes that have them.
-    pub(crate) async fn list(&self) -> Vec<TargetKeyView> {
+    pub(crate) async fn list(&self) -> Vec<TargetKey> {
         let message = self.exchange_with_peers(Vec::new()).await;
         self.views(message).await.into_values().collect()
     }
@@ -226,10 +227,7 @@ impl TargetKeys {
     }
 
     /// Builds the view of each change that still has an effect, given the other nodes' versions.
-    async fn views(
-        &self,
-        others: Vec<(u64, Result<Vec<KnownSetting>, String>)>,
-    ) -> BTreeMap<TargetName, TargetKeyView> {
+    async fn views(&self, others: Vec<(u64, Result<Vec<KnownSetting>, String>)>) -> BTreeMap<TargetName, TargetKey> {
         let own = self.0.group.identity().node_id;
         let entries = self.with_store(|_, store| (store.entries().clone(), inventory(store))).await;
         let (entries, ours) = entries.unwrap_or_default();
@@ -237,15 +235,15 @@ impl TargetKeys {
         let is_of_target = |of: &TargetName, entry: &Entry| {
             *of != KeySetter::account() && (entry.change.key.is_some() || entry.change.before.is_some())
         };
-        let shown = entries.into_iter().filter(|(of, entry)| is_of_target(of, entry));
-        shown.map(|(of, entry)| (of.clone(), view(of, &entry, &all))).collect()
+        let active = entries.into_iter().filter(|(of, entry)| is_of_target(of, entry));
+        active.map(|(of, entry)| (of.clone(), view(of, &entry, &all))).collect()
     }
 }
 
 impl raft::Settings for TargetKeys {
     fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
-            let answer = self.with_store(move |shared, store| {
+            let response = self.with_store(move |shared, store| {
                 if !message.given.is_empty() {
                     shared.merge_received(store, message.given)?;
                 }
@@ -256,7 +254,7 @@ impl raft::Settings for TargetKeys {
                     |setting: &Setting| theirs.get(&setting.name).is_none_or(|version| *version < setting.version);
                 Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: inventory(store) })
             });
-            answer.await.unwrap_or_else(|| Err("the node failed to read its stored provider API keys".to_owned()))
+            response.await.unwrap_or_else(|| Err("the node failed to read its stored provider API keys".to_owned()))
         })
     }
 }

@@ -1,9 +1,9 @@
-//! Admin API types for viewing and changing provider API keys. The keys themselves are never shown.
+//! Describes changes to provider API keys, and their status on each node. The keys themselves are never shown.
 
 use crate::targets::key_setter::name;
 use crate::targets::key_store::{Entry, TargetName};
+use admin_api::models::target_keys::{TargetKey, TargetKeyNode};
 use raft::KnownSetting;
-use serde::{Deserialize, Serialize};
 use std::fmt;
 use store::format::rfc3339;
 
@@ -28,52 +28,8 @@ impl fmt::Debug for TargetKeyChange {
     }
 }
 
-/// The result of changing a provider API key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetKeyOutcome {
-    /// Whether the provider accepted the key in a test.
-    pub tested: bool,
-    /// The reason why the key was not tested.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub untested_because: Option<String>,
-    /// The targets that now use the key.
-    pub target_keys: Vec<TargetKeyView>,
-}
-
-/// A target whose provider API key was set by a command.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetKeyView {
-    /// The target's pool.
-    pub pool: String,
-    /// The target's name.
-    pub target: String,
-    /// The source of the key: `command`, or `configuration` after the key was unset.
-    pub source: String,
-    /// The time at which the key was set.
-    pub set_at: String,
-    /// The actor who set the key.
-    pub by: String,
-    /// The time until which the previous key is used if the provider rejects this key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fallback_until: Option<String>,
-    /// The status of the key on every cluster member.
-    pub nodes: Vec<TargetKeyNode>,
-}
-
-/// The status of a provider API key on one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetKeyNode {
-    /// The node's ID.
-    pub id: u64,
-    /// Whether the node calls the target with this key.
-    pub has_it: bool,
-    /// The reason why the node does not use the key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
-}
-
 /// Builds the view of a stored change, with its status on each node.
-pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKeyView {
+pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKey {
     let name = name(&of);
     let node = |(id, known): &(u64, Result<Vec<KnownSetting>, String>)| {
         let why = match known {
@@ -93,7 +49,7 @@ pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<Know
     let mut nodes: Vec<TargetKeyNode> = nodes.iter().map(node).collect();
     nodes.sort_by_key(|node| node.id);
     let source = if entry.change.key.is_some() { "command" } else { "configuration" };
-    TargetKeyView {
+    TargetKey {
         pool: of.pool,
         target: of.target,
         source: source.to_owned(),

@@ -2,53 +2,16 @@
 //! `attempts.rs`.
 
 use crate::format::elapsed;
+use admin_api::models::routes::{RouteExplanation, RouteTarget};
 use engine::App;
 use engine::circuits::CircuitStatus;
 use engine::routing::{Pool, Target};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// An explanation of how a request for a model would be routed.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct RouteView {
-    /// The requested model.
-    pub model: String,
-    /// The pool that serves the model, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pool: Option<String>,
-    /// The target that would be tried first, if any target is available.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target: Option<String>,
-    /// The routing decisions in order, one sentence each.
-    pub steps: Vec<String>,
-    /// Every target that may serve the request. The targets of fallbacks come last.
-    pub targets: Vec<RouteTarget>,
-}
-
-/// A target that may serve a request for a model.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct RouteTarget {
-    /// The target's pool.
-    pub pool: String,
-    /// The target's name.
-    pub name: String,
-    /// The target's API format.
-    pub dialect: String,
-    /// The target's share of the pool's requests while all targets are available.
-    pub share_percent: f64,
-    /// The model's name at the provider.
-    pub upstream_model: String,
-    /// The regions within which the target processes requests; empty if a request may be processed anywhere.
-    #[serde(default)]
-    pub computes_in: Vec<String>,
-    /// The reason why the target is currently unavailable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
-}
-
 /// Explains how a request for a model would be routed now.
-pub(crate) fn explain(app: &App, model: &str) -> RouteView {
-    let mut view = RouteView { model: model.to_owned(), ..RouteView::default() };
+pub(crate) fn explain(app: &App, model: &str) -> RouteExplanation {
+    let mut view =
+        RouteExplanation { model: model.to_owned(), pool: None, target: None, steps: Vec::new(), targets: Vec::new() };
     let Some(found) = app.pools.find(model) else {
         view.steps
             .push(format!("no model, alias or pattern matches \"{model}\", so requests fail with 404 model_not_found"));
@@ -60,21 +23,22 @@ pub(crate) fn explain(app: &App, model: &str) -> RouteView {
     }
     let how = if pool.label.contains('*') { "is the longest matching pattern" } else { "is an exact match" };
     view.steps.push(format!("model \"{}\" {how}", pool.label));
-    if let Some(most) = pool.context_max.map(base::format::count) {
+    if let Some(context_max) = pool.context_max.map(base::format::count) {
         let beyond = match &pool.larger_model {
             Some(larger) => format!("is sent to \"{larger}\" if that model has a larger context window"),
             None => "is rejected with 400 context_length_exceeded".to_owned(),
         };
-        view.steps
-            .push(format!("the context window is {most} tokens (input and output), and a longer request {beyond}"));
+        view.steps.push(format!(
+            "the context window is {context_max} tokens (input and output), and a longer request {beyond}"
+        ));
     }
     view.steps.push(format!("work mode {}: {}", app.routing_policy.mode.name(), app.routing_policy.mode.description()));
     explain_targets(app, pool, &found.model, &mut view);
     for name in &pool.fallback {
         match app.pools.find(name) {
-            Some(behind) => {
+            Some(fallback) => {
                 view.steps.push(format!("if no target responds, the request falls back to \"{name}\""));
-                explain_targets(app, &behind.pool, &behind.model, &mut view);
+                explain_targets(app, &fallback.pool, &fallback.model, &mut view);
             }
             None => view.steps.push(format!("the fallback \"{name}\" is skipped, because no such model exists")),
         }
@@ -89,7 +53,7 @@ pub(crate) fn explain(app: &App, model: &str) -> RouteView {
     view
 }
 
-fn explain_targets(app: &App, pool: &Pool, model: &str, view: &mut RouteView) {
+fn explain_targets(app: &App, pool: &Pool, model: &str, view: &mut RouteExplanation) {
     let all = pool.rotation(0).count() as f64;
     for (number, target) in pool.targets.iter().enumerate() {
         let turns = pool.rotation(0).filter(|&turn| turn == number).count() as f64;

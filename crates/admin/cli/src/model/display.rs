@@ -1,0 +1,123 @@
+//! Formats models, aliases and test results for display.
+
+use crate::output::{cell, list_cell, table, text_cell};
+use crate::pool;
+use admin_api::JsonObject;
+use admin_api::limits::pools::ModelLimits;
+use admin_api::models::aliases::ModelAlias;
+use admin_api::models::definitions::{ModelCapacity, ModelDetails, ModelList, TargetTest};
+use base::format::duration;
+use serde_json::Value;
+
+/// Formats all models and aliases, followed by any problems.
+pub(super) fn render_list(list: &ModelList) -> String {
+    let rows = list.models.iter().map(|entry| {
+        let model = &entry.summary;
+        let urls: Vec<String> = model.targets.iter().map(|target| text_cell(target.base_url.as_str())).collect();
+        let limits = named_limits(model.name.clone(), &model.capacity);
+        [
+            text_cell(model.name.as_str()),
+            origin_label(&model.from),
+            urls.join(" "),
+            list_cell(&model.fallback),
+            if entry.has_price { "yes" } else { "no" }.to_owned(),
+            pool::summary(&limits),
+            pool::sources(&limits),
+        ]
+    });
+    let mut parts = vec![table(&["MODEL", "SOURCE", "BASE URL", "FALLBACK", "PRICED", "LIMITS", "LIMIT SOURCE"], rows)];
+    if !list.aliases.is_empty() {
+        parts.push(render_aliases(&list.aliases));
+    }
+    for node in list.nodes.iter().filter(|node| !node.has_them) {
+        let cause = text_cell(node.why.as_deref());
+        parts.push(format!("Node {} does not have the latest model settings: {cause}", node.id));
+    }
+    for problem in &list.problems {
+        parts.push(format!("This node cannot serve one of the models: {}", text_cell(problem.as_str())));
+    }
+    parts.join("\n\n")
+}
+
+/// Formats a table of aliases.
+pub(super) fn render_aliases(aliases: &[ModelAlias]) -> String {
+    let rows = aliases
+        .iter()
+        .map(|alias| [text_cell(alias.alias.as_str()), text_cell(alias.model.as_str()), origin_label(&alias.from)]);
+    table(&["ALIAS", "MODEL", "SOURCE"], rows)
+}
+
+fn origin_label(origin: &str) -> String {
+    match origin {
+        "file" => "config file",
+        "cluster" => "cluster",
+        "cluster_over_file" => "cluster (overrides config file)",
+        _ => "-",
+    }
+    .to_owned()
+}
+
+/// Converts the limits of a model or a target to the form that `gateway model limits` displays.
+fn named_limits(name: String, capacity: &ModelCapacity) -> ModelLimits {
+    let ModelCapacity { limits, sources, set_by } = capacity.clone();
+    ModelLimits {
+        model: name,
+        limits: limits.unwrap_or_default(),
+        sources: sources.unwrap_or_default(),
+        set_by: set_by.unwrap_or_default(),
+        ..ModelLimits::default()
+    }
+}
+
+/// Formats a model's settings, followed by the `extra` rows, its limits and any test results.
+pub(super) fn render_model(details: &ModelDetails, extra: Vec<[String; 2]>) -> String {
+    let model = &details.summary;
+    let name = text_cell(model.name.as_str());
+    let head = [["model".to_owned(), name.clone()], ["source".to_owned(), origin_label(&model.from)]];
+    let mut parts = vec![table(&[], head.into_iter().chain(setting_rows(&details.set)).chain(extra))];
+    let mut limits = vec![named_limits(name.clone(), &model.capacity)];
+    for target in &model.targets {
+        limits.push(named_limits(format!("{name}@{}", text_cell(target.name.as_str())), &target.capacity));
+    }
+    if limits.iter().any(|limits| !limits.sources.is_empty()) {
+        parts.push(pool::limit_table(&limits));
+    }
+    if !details.tried.is_empty() {
+        parts.push(render_test_results(&details.tried));
+    }
+    parts.join("\n\n")
+}
+
+/// Returns one row for each setting in a table of the configuration file, and one row for each of its targets.
+fn setting_rows(settings: &JsonObject) -> Vec<[String; 2]> {
+    let mut rows = Vec::new();
+    for (key, value) in settings {
+        if key != "targets" {
+            rows.push([key.clone(), cell(value)]);
+            continue;
+        }
+        for target in value.as_array().into_iter().flatten().filter_map(Value::as_object) {
+            let settings = target.iter().filter(|(key, _)| *key != "name");
+            let settings: Vec<String> = settings.map(|(key, value)| format!("{key} {}", cell(value))).collect();
+            let name = target.get("name").map(cell).unwrap_or_default();
+            rows.push(["target".to_owned(), format!("{name}: {}", settings.join(", "))]);
+        }
+    }
+    rows
+}
+
+/// Formats a table with one row for each test request.
+pub(super) fn render_test_results(tests: &[TargetTest]) -> String {
+    let rows = tests.iter().flat_map(|test| {
+        test.calls.iter().map(|call| {
+            [
+                text_cell(test.target.as_str()),
+                text_cell(call.call.as_str()),
+                if call.works { "passed" } else { "failed" }.to_owned(),
+                duration(call.took_ms.saturating_mul(1_000)),
+                text_cell(call.why.as_deref()),
+            ]
+        })
+    });
+    table(&["TARGET", "TEST", "RESULT", "LATENCY", "ERROR"], rows)
+}
