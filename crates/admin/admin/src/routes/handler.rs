@@ -1,7 +1,7 @@
 //! The input and output types of admin handlers. A handler can be routed to an endpoint only if their types match.
 
 use super::fields::{self, Fields};
-use super::validation::{RequestType, parse};
+use super::validation::{RequestType, parse, request_schema};
 use crate::error::{AdminError, json};
 use admin_api::{NoBody, NoQuery};
 use axum::body::Body;
@@ -39,6 +39,14 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
     /// Parses the query parameters.
     pub(super) fn query(&self) -> Result<Q, AdminError> {
         parse(Fields::from_query(&self.head.uri)?.into_object())
+    }
+
+    /// Parses the query parameters and ignores unknown ones, for an endpoint that was released with that behavior.
+    pub(super) fn lenient_query(&self) -> Result<Q, AdminError> {
+        let schema = request_schema::<Q>();
+        let mut fields = Fields::from_query(&self.head.uri)?.into_object();
+        fields.retain(|name, _| schema["properties"].get(name).is_some());
+        parse(fields)
     }
 
     /// Reads and parses the body.
