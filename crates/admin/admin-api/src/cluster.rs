@@ -1,6 +1,7 @@
 //! Endpoints for cluster membership, the event log, telemetry and the marketplace.
 
 pub mod database;
+pub mod events;
 pub mod marketplace;
 pub mod marketplace_trades;
 pub mod members;

@@ -16,8 +16,6 @@ mod settings;
 mod shared_settings;
 mod targets;
 
-pub use cluster::events::{EventPage, EventView, PastLedgerView};
-pub use cluster::status::{ClusterNode, ClusterStatus};
 pub use doctor::cluster_findings::merge_reports;
 pub use engine::active_findings::Finding;
 pub use format::span;

@@ -10,10 +10,10 @@ mod verify;
 mod warnings;
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
 use super::output::{number, table};
-use admin::{ClusterNode, ClusterStatus};
+use admin_api::cluster::members::{self, AddClusterMemberRequest, ClusterNode, ClusterStatus, TransferLeaderRequest};
+use admin_api::{Request, Response};
 use clap::Subcommand;
 use config_loader::FileArgs;
 use std::path::PathBuf;
@@ -122,27 +122,21 @@ impl ClusterCommand {
         match self {
             ClusterCommand::Status => {
                 let status = status(context).await?;
-                context.output.show(&status, show)?;
+                context.output.show(&status, |status| render_status(status))?;
                 health(&status)
             }
-            ClusterCommand::Members => context.output.show(&status(context).await?.nodes, |nodes| members(nodes)),
+            ClusterCommand::Members => context.output.show(&status(context).await?.nodes, |nodes| members_table(nodes)),
             ClusterCommand::Add { id, addr } => {
-                let member = serde_json::json!({ "id": id, "addr": addr });
-                apply_change(context, Call::post(&["cluster", "members"], &member)).await
+                let member = AddClusterMemberRequest { id: Some(id), addr: Some(addr) };
+                apply_change(context, members::ADD.with_body(&member)).await
             }
-            ClusterCommand::Promote { id } => {
-                let id = id.to_string();
-                let nothing = serde_json::json!({});
-                apply_change(context, Call::post(&["cluster", "members", &id, "promote"], &nothing)).await
-            }
+            ClusterCommand::Promote { id } => apply_change(context, members::PROMOTE.request().at(id)).await,
             ClusterCommand::Remove { id } => {
-                let id = id.to_string();
-                context.confirm(&format!("This permanently removes node {id} from the cluster"), &id)?;
-                apply_change(context, Call::delete(&["cluster", "members", &id])).await
+                context.confirm(&format!("This permanently removes node {id} from the cluster"), &id.to_string())?;
+                apply_change(context, members::REMOVE.request().at(id)).await
             }
             ClusterCommand::TransferLeader { id } => {
-                let leader = id.map_or(serde_json::json!({}), |id| serde_json::json!({ "id": id }));
-                apply_change(context, Call::post(&["cluster", "leader"], &leader)).await
+                apply_change(context, members::TRANSFER_LEADER.with_body(&TransferLeaderRequest { id })).await
             }
             ClusterCommand::Drain { id, undo, wait } => leave::drain(context, id, undo, wait).await,
             ClusterCommand::Fence { id } => leave::fence(context, id).await,
@@ -158,11 +152,11 @@ impl ClusterCommand {
 }
 
 /// Returns the cluster status from a node that reaches a majority, or else from the first node that responds.
-pub(super) async fn status(context: &Context) -> Result<ClusterStatus, Failure> {
+pub(super) async fn status(context: &Context) -> Result<Response<ClusterStatus>, Failure> {
     let mut first = None;
     for client in context.client.per_endpoint() {
-        let status = client.json(Call::get(&["cluster"])).await;
-        if status.as_ref().is_ok_and(has_majority) {
+        let status = client.call(members::STATUS.request()).await;
+        if status.as_ref().is_ok_and(|status| has_majority(status)) {
             return status;
         }
         if first.as_ref().is_none_or(Result::is_err) {
@@ -172,7 +166,7 @@ pub(super) async fn status(context: &Context) -> Result<ClusterStatus, Failure> 
     // There is always an endpoint. The repeated request produces the error message if none responds.
     match first {
         Some(Ok(status)) => Ok(status),
-        _ => context.client.json(Call::get(&["cluster"])).await,
+        _ => context.client.call(members::STATUS.request()).await,
     }
 }
 
@@ -189,9 +183,9 @@ pub(super) fn node_state(status: &ClusterStatus, node: &ClusterNode) -> &'static
     }
 }
 
-async fn apply_change(context: &Context, call: Call) -> Result<(), Failure> {
-    let status: ClusterStatus = context.client.json(call).await?;
-    context.output.show(&status, show)
+async fn apply_change(context: &Context, request: Request<ClusterStatus>) -> Result<(), Failure> {
+    let status = context.client.call(request).await?;
+    context.output.show(&status, |status| render_status(status))
 }
 
 /// Checks the cluster's health, based on which nodes respond. A leader that has lost its majority still considers
@@ -226,7 +220,7 @@ pub(super) fn health(status: &ClusterStatus) -> Result<(), Failure> {
     }
 }
 
-fn show(status: &ClusterStatus) -> String {
+fn render_status(status: &ClusterStatus) -> String {
     let leader = number(status.leader_id);
     let nodes = status_table(status);
     let waits: Vec<String> = status.change_waits_for.iter().map(u64::to_string).collect();
@@ -268,7 +262,7 @@ fn status_table(status: &ClusterStatus) -> String {
     )
 }
 
-fn members(nodes: &[ClusterNode]) -> String {
+fn members_table(nodes: &[ClusterNode]) -> String {
     let rows = nodes.iter().map(|node| [node.id.to_string(), node.addr.clone(), node.role.clone()]);
     table(&["NODE", "ADDRESS", "ROLE"], rows)
 }

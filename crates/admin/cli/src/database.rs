@@ -1,15 +1,15 @@
 //! `gateway database`: shows which database the nodes use, and migrates data to another database.
 
 use super::Context;
-use super::client::Call;
 use super::failure::{Failure, ensure_period};
-use super::output::{cell, pairs, table};
+use super::output::{pairs, table, text_cell};
+use admin_api::cluster::database;
 use base::clock::{boot, boot_us};
 use base::format::{count, plural};
 use clap::{Args, Subcommand};
 use config_loader::FileArgs;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 use store::db::{CopySummary, Database, DatabaseTransfer, Progress, TransferError};
 
@@ -45,10 +45,10 @@ impl DatabaseCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             DatabaseCommand::Status => {
-                let all: Value = context.client.json(Call::get(&["database"])).await?;
-                context.output.show(&all, |all| {
-                    let nodes = all["nodes"].as_array().into_iter().flatten();
-                    table(&["NODE", "DATABASE"], nodes.map(|node| [cell(&node["node"]), cell(&node["name"])]))
+                let status = context.client.call(database::STATUS.request()).await?;
+                context.output.show(&status, |status| {
+                    let rows = status.nodes.iter().map(|node| [node.node.to_string(), text_cell(node.name.as_deref())]);
+                    table(&["NODE", "DATABASE"], rows)
                 })
             }
             DatabaseCommand::Move(args) => args.run(context).await,
@@ -101,28 +101,28 @@ async fn sync_until_cutover(
     moved: &mut CopySummary,
     from: &str,
 ) -> Result<(), Failure> {
-    let mut carried: usize = 0;
-    let mut told = Vec::new();
+    let mut copied: usize = 0;
+    let mut reported = Vec::new();
     loop {
-        carried += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
-        let nodes: Option<Value> = context.client.json(Call::get(&["database"])).await.ok();
+        copied += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
+        let status = context.client.call(database::STATUS.request()).await;
         // A starting node may not respond or may not know its peers yet, so it could be using either database.
-        let nodes = nodes.and_then(|all| all["nodes"].as_array().cloned()).unwrap_or_default();
-        let left: Vec<String> =
-            nodes.iter().filter(|node| node["id"] == from).map(|node| cell(&node["node"])).collect();
-        let knows_all = !nodes.is_empty() && nodes.iter().all(|node| node["id"].is_string());
-        if knows_all && left.is_empty() {
+        let nodes = status.map(|status| status.into_inner().nodes).unwrap_or_default();
+        let remaining: Vec<String> =
+            nodes.iter().filter(|node| node.id.as_deref() == Some(from)).map(|node| node.node.to_string()).collect();
+        let knows_all = !nodes.is_empty() && nodes.iter().all(|node| node.id.is_some());
+        if knows_all && remaining.is_empty() {
             // Copy anything that the last node wrote while it was stopping.
-            carried += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
+            copied += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
             return context.output.progress(&format!(
                 "All nodes use the new database. Copied {} after the initial copy. \
                  The old database still has its data.",
-                plural(carried as u64, "change")
+                plural(copied as u64, "change")
             ));
         }
-        if knows_all && left != told {
-            context.output.progress(&format!("Still using the old database: node {}", left.join(", ")))?;
-            told = left;
+        if knows_all && remaining != reported {
+            context.output.progress(&format!("Still using the old database: node {}", remaining.join(", ")))?;
+            reported = remaining;
         }
         tokio::time::sleep(SYNC_INTERVAL).await;
     }

@@ -1,11 +1,10 @@
-//! `gateway events`: follows the log, and shows the ledger state at a given index.
+//! `gateway events`: follows the log, and shows the cluster state at a given index.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, pairs, table, time_text};
 use super::pool;
-use admin::{EventPage, EventView, PastLedgerView};
+use admin_api::cluster::events::{self, EventLogEntry, EventPage, ListEventsQuery, PastClusterState};
 use clap::Subcommand;
 use serde_json::Value;
 use std::time::Duration;
@@ -61,8 +60,8 @@ impl EventsCommand {
                 }
             }
             EventsCommand::At { index } => {
-                let ledger: PastLedgerView = context.client.json(Call::get(&["events", &index])).await?;
-                context.output.show(&ledger, render_ledger)
+                let state = context.client.call(events::STATE_AT.request().at(index)).await?;
+                context.output.show(&state, |state| render_state(state))
             }
         }
     }
@@ -103,19 +102,22 @@ impl Tail<'_> {
 
     async fn page(&self, once: bool) -> Result<EventPage, Failure> {
         let wait = if once { Duration::ZERO } else { WAIT_MAX.min(self.context.client.timeout() / 2) };
-        let call = Call::get(&["events"]).query("from", self.from).query("wait_ms", Some(wait.as_millis()));
-        let last = self.from.is_none().then_some(self.last);
-        self.context.client.json(call.query("last", last)).await
+        let query = ListEventsQuery {
+            from: self.from,
+            last: self.from.is_none().then_some(self.last),
+            wait_ms: wait.as_millis().try_into().ok(),
+        };
+        Ok(self.context.client.call(events::LIST.with_query(&query)).await?.into_inner())
     }
 
-    fn show(&self, event: &EventView) -> Result<(), Failure> {
-        let shown = |op: &&Value| self.only.is_empty() || self.only.iter().any(|only| op["op"] == only.as_str());
-        let ops: Vec<Value> = event.ops.iter().filter(shown).cloned().collect();
+    fn show(&self, event: &EventLogEntry) -> Result<(), Failure> {
+        let is_selected = |op: &&Value| self.only.is_empty() || self.only.iter().any(|only| op["op"] == only.as_str());
+        let ops: Vec<Value> = event.ops.iter().filter(is_selected).cloned().collect();
         if ops.is_empty() {
             return Ok(());
         }
         if !self.context.output.is_table() {
-            let event = EventView { ops, ..event.clone() };
+            let event = EventLogEntry { ops, ..event.clone() };
             return self.context.output.line(&serde_json::to_string(&event).expect("results are plain structs"));
         }
         ops.iter().try_for_each(|op| self.context.output.line(&line(event, op)))
@@ -123,7 +125,7 @@ impl Tail<'_> {
 }
 
 /// Formats one operation: its index, time, name and fields.
-fn line(event: &EventView, op: &Value) -> String {
+fn line(event: &EventLogEntry, op: &Value) -> String {
     let time = event.time.as_deref().unwrap_or("-");
     let name = cell(&op["op"]) + if event.void { " (no effect)" } else { "" };
     let fields = op.as_object().into_iter().flatten().filter(|(name, value)| *name != "op" && !is_empty_value(value));
@@ -157,22 +159,22 @@ fn format_compact(value: &Value) -> String {
     }
 }
 
-fn render_ledger(ledger: &PastLedgerView) -> String {
+fn render_state(state: &PastClusterState) -> String {
     let head = pairs([
-        ("index", ledger.index.to_string()),
-        ("digest", ledger.digest.clone()),
-        ("time", time_text(&ledger.time)),
-        ("replayed from", ledger.snapshot_index.map_or("the first entry".to_owned(), |at| format!("snapshot {at}"))),
-        ("revocations", ledger.revoked.to_string()),
+        ("index", state.index.to_string()),
+        ("digest", state.digest.clone()),
+        ("time", time_text(&state.time)),
+        ("replayed from", state.snapshot_index.map_or("the first entry".to_owned(), |at| format!("snapshot {at}"))),
+        ("revocations", state.revoked.to_string()),
     ]);
-    let mut parts = vec![head, pool::show(&ledger.pools)];
-    let nodes = ledger
+    let mut parts = vec![head, pool::show(&state.pools)];
+    let nodes = state
         .nodes
         .iter()
         .map(|node| [node.id.to_string(), node.incarnation.to_string(), node.epoch.to_string(), node.part.clone()]);
     parts.push(table(&["NODE", "START INDEX", "EPOCH", "STATE"], nodes));
-    if !ledger.quotas.is_empty() {
-        let quotas = ledger.quotas.iter().map(|quota| {
+    if !state.quotas.is_empty() {
+        let quotas = state.quotas.iter().map(|quota| {
             let limit = quota.limit.to_string();
             let used = quota.used.to_string();
             let held = quota.pending.to_string();
@@ -180,11 +182,11 @@ fn render_ledger(ledger: &PastLedgerView) -> String {
         });
         parts.push(table(&["SCOPE", "QUOTA", "LIMIT", "USED", "RESERVED"], quotas));
     }
-    if ledger.more_quotas {
+    if state.more_quotas {
         parts.push("Some quotas are not shown.".to_owned());
     }
-    if !ledger.circuits.is_empty() {
-        let circuits = ledger
+    if !state.circuits.is_empty() {
+        let circuits = state
             .circuits
             .iter()
             .map(|circuit| [circuit.target.clone(), circuit.state.clone(), circuit.failures.to_string()]);
@@ -201,7 +203,7 @@ mod tests {
     #[test]
     fn an_operation_is_formatted_as_one_line_with_its_details() {
         let op = json!({ "op": "grant", "who": { "node": 3, "epoch": 0 }, "amounts": { "tokens": 40, "permits": 0 } });
-        let event = EventView { index: 7, time: Some("now".into()), ..EventView::default() };
+        let event = EventLogEntry { index: 7, time: Some("now".into()), ..EventLogEntry::default() };
         let cells: Vec<_> = line(&event, &op).split_whitespace().map(str::to_owned).collect();
         assert_eq!(cells, ["7", "now", "grant", "amounts={tokens:40}", "who={node:3}"]);
     }

@@ -1,5 +1,6 @@
 //! CLI errors. Each variant has its own exit code, and its message includes the next step.
 
+use admin_api::{ErrorDetail, ErrorResponse};
 use serde_json::Value;
 use std::fmt;
 use std::path::Path;
@@ -100,33 +101,46 @@ impl Failure {
 
     /// Converts an error response to a failure.
     pub(super) fn from_response(status: u16, body: &str) -> Self {
-        let json: Value = serde_json::from_str(body).unwrap_or(Value::Null);
-        let error = &json["error"];
-        let said = error["message"].as_str().or_else(|| error.as_str()).unwrap_or_else(|| body.trim());
-        let code = error["code"].as_str().unwrap_or("");
-        let said = if said.is_empty() { format!("The server returned status {status}.") } else { said.to_owned() };
+        let ErrorDetail { code, message, part, .. } = parse_error(body);
+        let code = code.as_str();
+        let message = if message.is_empty() { format!("The server returned status {status}.") } else { message };
         match status {
             // The CLI always sends a key, so advice to send one would mislead.
             401 if code == "unauthorized" => Failure::NotAllowed(INVALID_KEY.to_owned()),
-            401 | 403 => Failure::NotAllowed(said),
-            409 | 412 => Failure::Conflict(said),
+            401 | 403 => Failure::NotAllowed(message),
+            409 | 412 => Failure::Conflict(message),
             _ if status == 504 || ["outcome_unknown", "indeterminate"].contains(&code) => {
-                let has_advice = said.contains("before you try again");
-                let failure = Failure::OutcomeUnknown(said);
+                let has_advice = message.contains("before you try again");
+                let failure = Failure::OutcomeUnknown(message);
                 if has_advice { failure } else { failure.with_suffix(CHECK_FIRST) }
             }
-            503 if code == "busy" => Failure::Refused(said),
-            503 if STORES.contains(&error["part"].as_str().unwrap_or_default()) => {
-                Failure::Unhealthy(said).with_suffix("The nodes are still running. Run `gateway doctor` for details.")
-            }
-            503 => Failure::NoQuorum(said).with_suffix("Run `gateway cluster status` to see which nodes are up."),
-            500.. if code == "internal" => Failure::Unhealthy(said),
-            500.. => {
-                Failure::Unhealthy(said).with_suffix(&format!("Check the gateway's log for details (HTTP {status})."))
-            }
-            _ => Failure::Refused(said),
+            503 if code == "busy" => Failure::Refused(message),
+            503 if STORES.contains(&part.as_deref().unwrap_or_default()) => Failure::Unhealthy(message)
+                .with_suffix("The nodes are still running. Run `gateway doctor` for details."),
+            503 => Failure::NoQuorum(message).with_suffix("Run `gateway cluster status` to see which nodes are up."),
+            500.. if code == "internal" => Failure::Unhealthy(message),
+            500.. => Failure::Unhealthy(message)
+                .with_suffix(&format!("Check the gateway's log for details (HTTP {status}).")),
+            _ => Failure::Refused(message),
         }
     }
+}
+
+/// Parses the body of an error response. If the body has no message, e.g. because a proxy sent it, the whole body is the
+/// message.
+fn parse_error(body: &str) -> ErrorDetail {
+    let message_only = |message: &str| ErrorDetail { message: message.to_owned(), ..ErrorDetail::default() };
+    let mut json: Value = serde_json::from_str(body).unwrap_or_default();
+    match json.get_mut("error") {
+        Some(Value::String(message)) => return message_only(message),
+        Some(Value::Object(fields)) => {
+            // Errors in a provider's API format can have a `code` that is null or a number.
+            fields.retain(|_, value| value.is_string());
+            fields.entry("message").or_insert_with(|| body.trim().into());
+        }
+        _ => return message_only(body.trim()),
+    }
+    serde_json::from_value::<ErrorResponse>(json).unwrap_or_default().error
 }
 
 /// Ends text with a period, unless it already ends like a sentence.
@@ -137,15 +151,15 @@ pub(super) fn ensure_period(text: &str) -> String {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Refused(said)
-            | Failure::Usage(said)
-            | Failure::Unhealthy(said)
-            | Failure::Unreachable(said)
-            | Failure::NoQuorum(said)
-            | Failure::Conflict(said)
-            | Failure::NotAllowed(said) => f.write_str(said),
-            Failure::OutcomeUnknown(said) if said.contains(UNKNOWN_OUTCOME) => f.write_str(said),
-            Failure::OutcomeUnknown(said) => write!(f, "{UNKNOWN_OUTCOME} {said}"),
+            Failure::Refused(message)
+            | Failure::Usage(message)
+            | Failure::Unhealthy(message)
+            | Failure::Unreachable(message)
+            | Failure::NoQuorum(message)
+            | Failure::Conflict(message)
+            | Failure::NotAllowed(message) => f.write_str(message),
+            Failure::OutcomeUnknown(message) if message.contains(UNKNOWN_OUTCOME) => f.write_str(message),
+            Failure::OutcomeUnknown(message) => write!(f, "{UNKNOWN_OUTCOME} {message}"),
         }
     }
 }
@@ -188,6 +202,16 @@ mod tests {
         let failure =
             Failure::from_response(503, r#"{"error":{"message":"lost the leader","code":"outcome_unknown"}}"#);
         assert_eq!(failure.exit_code(), 8);
+    }
+
+    #[test]
+    fn errors_in_other_formats_keep_their_message() {
+        for body in [r#"{"error":{"message":"too long","code":null}}"#, r#"{"error":"too long"}"#] {
+            assert_eq!(Failure::from_response(400, body), Failure::Refused("too long".into()));
+        }
+        for body in [r#"{"error":{"code":400}}"#, r#"{"detail":"too long"}"#] {
+            assert_eq!(Failure::from_response(400, body), Failure::Refused(body.into()));
+        }
     }
 
     #[test]

@@ -3,14 +3,13 @@
 //! The file and its certificates are validated as in `gatewayd config check` before the file is written.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use admin::ClusterStatus;
+use admin_api::cluster::members;
+use admin_api::limits::pools::{self, ModelLimitsQuery};
 use base::atomic_file::{AtomicFile, Durability};
 use clap::Args;
 use config_loader::Sources;
 use serde::Serialize;
-use serde_json::Value;
 use std::fmt::Write as _;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -246,16 +245,15 @@ fn derive_config(other: &Path, own: &str) -> Result<String, Failure> {
 /// Returns the models for which the cluster has limits, or an empty list if the request fails. Each node serves the
 /// models in its own file.
 async fn models(context: &Context) -> Vec<String> {
-    let pools: Value = context.client.json(Call::get(&["pools"]).query("stale", Some(true))).await.unwrap_or_default();
-    let pools = pools.as_array().or_else(|| pools["pools"].as_array()).cloned().unwrap_or_default();
-    let names = pools.iter().filter_map(|pool| pool["model"].as_str());
+    let list = context.client.call(pools::LIST.with_query(&ModelLimitsQuery { stale: true })).await.unwrap_or_default();
+    let names = list.pools.iter().map(|limits| limits.model.as_str());
     // Skip the per-target limits, whose names consist of the pool name and an `@` suffix.
     names.filter(|name| !name.contains('@') && *name != "loopback").map(str::to_owned).collect()
 }
 
 /// Returns a node ID that was never used. The current end of the log qualifies, because every join extends the log.
 async fn unused_node_id(context: &Context) -> Result<u64, Failure> {
-    let status: ClusterStatus = context.client.json(Call::get(&["cluster"])).await?;
+    let status = context.client.call(members::STATUS.request()).await?;
     let highest = status.nodes.iter().map(|node| node.id).max().unwrap_or(0);
     Ok(status.committed_index.max(highest + 1))
 }

@@ -1,29 +1,26 @@
 //! `gateway doctor --jobs`: lists the background jobs of each endpoint.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
+use super::output::{number, table, text_cell};
+use admin_api::Response;
+use admin_api::diagnostics::doctor::{self, BackgroundJob};
 use serde::Deserialize;
-use serde_json::Value;
 
 const HEADINGS: [&str; 7] = ["NODE", "JOB", "LEADER ONLY", "LAST SUCCESS", "FAILURES", "PANICS", "ERROR"];
-const FIELDS: [&str; 7] = ["node", "name", "leader_only", "last_success", "failures", "panics", "error"];
-
-#[derive(Debug, Deserialize)]
-struct Report {
-    /// The node's jobs. Nodes of earlier releases do not report them.
-    jobs: Option<Vec<Value>>,
-}
 
 /// Prints the jobs of the endpoints that respond, and fails if any endpoint does not.
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
-    let mut jobs = Vec::new();
+    let mut jobs: Vec<Response<BackgroundJob>> = Vec::new();
     let mut outcome = Ok(());
     for client in context.client.per_endpoint() {
-        match client.json::<Report>(Call::get(&["doctor"])).await {
-            Ok(Report { jobs: Some(listed) }) => jobs.extend(listed),
-            Ok(Report { jobs: None }) => {
+        match client.call(doctor::LIST_ISSUES.request()).await {
+            // Keep each job's original JSON for `--output json`.
+            Ok(report) if report.jobs.is_some() => jobs.extend(
+                Vec::<Response<_>>::deserialize(&report.json()["jobs"])
+                    .map_err(|error| Failure::unexpected_response(&error))?,
+            ),
+            Ok(_) => {
                 let message = format!(
                     "The node at {} runs an older version that cannot list its jobs.",
                     client.display_endpoints()
@@ -34,8 +31,19 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         }
     }
     if !jobs.is_empty() {
-        let row = |job: &Value| FIELDS.map(|field| cell(&job[field]));
-        context.output.show(&jobs, |jobs| table(&HEADINGS, jobs.iter().map(row)))?;
+        context.output.show(&jobs, |jobs| table(&HEADINGS, jobs.iter().map(|job| row(job))))?;
     }
     outcome
+}
+
+fn row(job: &BackgroundJob) -> [String; HEADINGS.len()] {
+    [
+        number(job.node),
+        text_cell(job.name.as_str()),
+        job.leader_only.to_string(),
+        text_cell(job.last_success.as_deref()),
+        job.failures.to_string(),
+        job.panics.to_string(),
+        text_cell(job.error.as_deref()),
+    ]
 }

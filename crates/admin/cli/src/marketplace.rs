@@ -1,12 +1,17 @@
 //! `gateway marketplace`: buys responses from other sellers, and sells unused capacity.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
+use super::output::{list_cell, number, table, text_cell};
+use admin_api::cluster::marketplace::{
+    self, CreateMarketplaceAccountRequest, MarketplaceStatus, PublishMarketplaceModelRequest,
+    SetMarketplaceAccessRequest, SetMarketplaceAgreementRequest,
+};
+use admin_api::cluster::marketplace_trades::{self, MarketplaceSpend, MarketplaceSupplierList};
+use admin_api::{Dollars, Patch, Response};
 use base::format::signed_money;
 use clap::Subcommand;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::io::{BufRead, IsTerminal, Write, stderr, stdin};
 
 #[derive(Debug, Subcommand)]
@@ -101,26 +106,34 @@ pub(super) enum MarketplaceCommand {
 
 impl MarketplaceCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let put = async |path: &[&str], body: &Value| context.client.json::<Value>(Call::put(path, body)).await;
-        let shown = match self {
+        let client = &context.client;
+        let set_access = |scope: String, external_suppliers: Vec<String>| {
+            marketplace::SET_ACCESS.with_body(&SetMarketplaceAccessRequest { external_suppliers }).at(scope)
+        };
+        let status = match self {
             Self::Enable { accept_terms, buy, sell, email, name, account, code } => {
                 let new = NewAccount { email, name, proof: account.zip(code) };
-                return enable(context, accept_terms, (buy, sell), new).await;
+                enable(context, accept_terms, (buy, sell), new).await?
             }
-            Self::RotateKey => context.client.json(Call::post(&["marketplace", "account", "key"], &json!({}))).await?,
-            Self::Disable => put(&["marketplace", "agreement"], &json!({ "buying": false, "selling": false })).await?,
-            Self::Status => context.client.json(Call::get(&["marketplace"])).await?,
+            Self::RotateKey => client.call(marketplace::ROTATE_KEY.request()).await?,
+            Self::Disable => {
+                let agreement = SetMarketplaceAgreementRequest {
+                    buying: Patch::Set(false),
+                    selling: Patch::Set(false),
+                    terms: None,
+                };
+                client.call(marketplace::SET_AGREEMENT.with_body(&agreement)).await?
+            }
+            Self::Status => client.call(marketplace::STATUS.request()).await?,
             Self::Suppliers { model } => {
-                let found: Value = context.client.json(Call::get(&["marketplace", "suppliers", &model])).await?;
-                return context.output.show(&found, suppliers);
+                let list = client.call(marketplace_trades::LIST_SUPPLIERS.request().at(model)).await?;
+                return context.output.show(&list, |list| render_suppliers(list));
             }
             Self::Allow { scope, suppliers } => {
                 let suppliers = if suppliers.is_empty() { vec!["*".to_owned()] } else { suppliers };
-                put(&["marketplace", "access", &scope], &json!({ "external_suppliers": suppliers })).await?
+                client.call(set_access(scope, suppliers)).await?
             }
-            Self::Deny { scope } => {
-                put(&["marketplace", "access", &scope], &json!({ "external_suppliers": [] })).await?
-            }
+            Self::Deny { scope } => client.call(set_access(scope, Vec::new())).await?,
             Self::Publish {
                 pool,
                 input_usd_per_million,
@@ -130,28 +143,39 @@ impl MarketplaceCommand {
                 tokens_per_sec,
                 reference,
             } => {
-                let terms = json!({
-                    "input_usd_per_million": input_usd_per_million, "output_usd_per_million": output_usd_per_million,
-                    "share_percent": share, "region": region, "tokens_per_sec": tokens_per_sec,
-                    "reference": reference,
-                });
-                let before: Value = context.client.json(Call::get(&["marketplace"])).await?;
-                let after = put(&["marketplace", "pools", &pool], &terms).await?;
-                if before["listed"][&pool].is_object() {
-                    let note =
-                        "Buyers who already reserved capacity will pay the previous price for up to 10 minutes.\n";
-                    stderr().write_all(note.as_bytes()).map_err(Failure::io)?;
-                }
-                after
+                let offer = PublishMarketplaceModelRequest {
+                    input_usd_per_million: Some(Dollars(input_usd_per_million.into())),
+                    output_usd_per_million: Some(Dollars(output_usd_per_million.into())),
+                    region: Some(region),
+                    share_percent: Some(share),
+                    tokens_per_sec: Some(tokens_per_sec),
+                    reference: Some(reference),
+                };
+                publish(context, &pool, &offer).await?
             }
-            Self::Unpublish { pool } => context.client.json(Call::delete(&["marketplace", "pools", &pool])).await?,
+            Self::Unpublish { pool } => client.call(marketplace::UNPUBLISH.request().at(pool)).await?,
             Self::Spend => {
-                let spent: Value = context.client.json(Call::get(&["marketplace", "spend"])).await?;
-                return context.output.show(&spent, spend);
+                let spend = client.call(marketplace_trades::SPEND.request()).await?;
+                return context.output.show(&spend, |spend| render_spend(spend));
             }
         };
-        context.output.show(&shown, status)
+        context.output.show(&status, |status| render_status(status))
     }
+}
+
+/// Offers a model for sale, and prints a note if this changes a listed offer.
+async fn publish(
+    context: &Context,
+    model: &str,
+    offer: &PublishMarketplaceModelRequest,
+) -> Result<Response<MarketplaceStatus>, Failure> {
+    let before = context.client.call(marketplace::STATUS.request()).await?;
+    let after = context.client.call(marketplace::PUBLISH.with_body(offer).at(model)).await?;
+    if before.settings.is_listed(model) {
+        let note = "Buyers who already reserved capacity will pay the previous price for up to 10 minutes.\n";
+        stderr().write_all(note.as_bytes()).map_err(Failure::io)?;
+    }
+    Ok(after)
 }
 
 /// The details of an account to create.
@@ -165,20 +189,25 @@ struct NewAccount {
 impl NewAccount {
     /// Asks the cluster to create the account and store its key.
     async fn create(self, context: &Context, terms: &str, at: &str) -> Result<(), Failure> {
-        let ask =
-            async |said: Value| context.client.json::<Value>(Call::post(&["marketplace", "account"], &said)).await;
-        let proof = |id: &str, code: &str| json!({ "id": id, "code": code });
-        let made = match &self.proof {
-            Some((id, code)) => ask(proof(id, code)).await?,
-            None => {
-                let mut said = json!({ "terms": terms });
-                for (field, text) in [("email", &self.email), ("name", &self.name)] {
-                    text.iter().for_each(|text| said[field] = text.as_str().into());
-                }
-                ask(said).await?
-            }
+        let verification = |id: &str, code: &str| CreateMarketplaceAccountRequest {
+            terms: None,
+            email: None,
+            name: None,
+            id: Some(id.to_owned()),
+            code: Some(code.to_owned()),
         };
-        if let Some(id) = made["waits_for_code"].as_str() {
+        let request = match &self.proof {
+            Some((id, code)) => verification(id, code),
+            None => CreateMarketplaceAccountRequest {
+                terms: Some(terms.to_owned()),
+                email: self.email.clone(),
+                name: self.name,
+                id: None,
+                code: None,
+            },
+        };
+        let sign_up = context.client.call(marketplace::CREATE_ACCOUNT.with_body(&request)).await?;
+        if let Some(id) = &sign_up.waits_for_code {
             if !stdin().is_terminal() {
                 return Err(Failure::Refused(format!(
                     "A verification code was sent to {}. To continue, run `gateway marketplace enable \
@@ -187,13 +216,13 @@ impl NewAccount {
                 )));
             }
             let code = prompt_line("Enter the verification code from your email: ")?;
-            ask(proof(id, code.trim())).await?;
+            context.client.call(marketplace::CREATE_ACCOUNT.with_body(&verification(id, code.trim()))).await?;
         }
-        let said = format!(
+        let message = format!(
             "Created an account at {at}. The gateway stores the account key. To rotate it, run `gateway marketplace \
              rotate-key`.\n"
         );
-        stderr().write_all(said.as_bytes()).map_err(Failure::io)
+        stderr().write_all(message.as_bytes()).map_err(Failure::io)
     }
 }
 
@@ -203,32 +232,26 @@ async fn enable(
     accepted: Option<String>,
     (buy, sell): (bool, bool),
     new: NewAccount,
-) -> Result<(), Failure> {
-    let now: Value = context.client.json(Call::get(&["marketplace"])).await?;
-    let version = now["terms"]["version"].as_str().unwrap_or_default().to_owned();
-    let mut said = Map::new();
-    for (part, is_meant) in [("buying", buy || !sell), ("selling", sell || !buy)] {
-        if !is_meant {
-            continue;
-        }
-        let agrees = match &accepted {
-            Some(accepted) if *accepted == version => true,
-            Some(accepted) => {
-                return Err(Failure::Refused(format!(
-                    "The current version of the terms is {version}, not {accepted}. Run `gateway marketplace \
-                     status` to read them."
-                )));
-            }
-            None => prompt_consent(now["terms"][part].as_str().unwrap_or_default(), &version)?,
-        };
-        said.insert(part.to_owned(), agrees.into());
+) -> Result<Response<MarketplaceStatus>, Failure> {
+    let status = context.client.call(marketplace::STATUS.request()).await?;
+    let terms = &status.settings.terms;
+    let version = &terms.version;
+    let decide = |is_requested: bool, text: &str| match &accepted {
+        _ if !is_requested => Ok(Patch::Keep),
+        Some(accepted) if accepted == version => Ok(Patch::Set(true)),
+        Some(accepted) => Err(Failure::Refused(format!(
+            "The current version of the terms is {version}, not {accepted}. Run `gateway marketplace status` to read \
+             them."
+        ))),
+        None => prompt_consent(text, version).map(Patch::Set),
+    };
+    let buying = decide(buy || !sell, &terms.buying)?;
+    let selling = decide(sell || !buy, &terms.selling)?;
+    if !status.account && [buying, selling].contains(&Patch::Set(true)) {
+        new.create(context, version, status.settings.marketplace.as_deref().unwrap_or("the marketplace")).await?;
     }
-    if now["account"] != true && said.values().any(|agrees| *agrees == true) {
-        new.create(context, &version, now["marketplace"].as_str().unwrap_or("the marketplace")).await?;
-    }
-    said.insert("terms".to_owned(), version.into());
-    let shown: Value = context.client.json(Call::put(&["marketplace", "agreement"], &Value::Object(said))).await?;
-    context.output.show(&shown, status)
+    let agreement = SetMarketplaceAgreementRequest { buying, selling, terms: Some(version.clone()) };
+    context.client.call(marketplace::SET_AGREEMENT.with_body(&agreement)).await
 }
 
 fn prompt_consent(terms: &str, version: &str) -> Result<bool, Failure> {
@@ -250,49 +273,45 @@ fn prompt_line(question: &str) -> Result<String, Failure> {
     Ok(typed)
 }
 
-fn status(shown: &Value) -> String {
-    let terms = &shown["terms"];
-    let mut lines = vec![match (shown["account"] == true, shown["buys"] == true, shown["sells"] == true) {
+fn render_status(status: &MarketplaceStatus) -> String {
+    let settings = &status.settings;
+    let terms = &settings.terms;
+    let mut lines = vec![match (status.account, settings.buys, settings.sells) {
         (false, ..) => format!(
             "This gateway has no marketplace account. Next step: {}.",
-            shown["next"].as_str().unwrap_or_default().trim_end_matches('.')
+            settings.next.as_deref().unwrap_or_default().trim_end_matches('.')
         ),
         (true, false, false) => format!(
             "Buying and selling are disabled. Terms (version {}):\n\n{}\n\n{}\n\nRun `gateway marketplace enable` \
              to accept them.",
-            cell(&terms["version"]),
-            cell(&terms["buying"]),
-            cell(&terms["selling"])
+            text_cell(terms.version.as_str()),
+            text_cell(terms.buying.as_str()),
+            text_cell(terms.selling.as_str())
         ),
         (true, true, true) => "Buying and selling are enabled.".to_owned(),
         (true, true, false) => "Buying is enabled. Selling is disabled.".to_owned(),
         (true, false, true) => "Selling is enabled. Buying is disabled.".to_owned(),
     }];
-    let allowed = shown["allowed"].as_object().into_iter().flatten();
-    let allowed: Vec<_> = allowed.map(|(who, suppliers)| [who.clone(), cell(suppliers)]).collect();
+    let allowed = settings.allowed.iter().flatten();
+    let allowed: Vec<_> = allowed.map(|(scope, suppliers)| [scope.clone(), list_cell(suppliers)]).collect();
     if !allowed.is_empty() {
         lines.push(table(&["SCOPE", "ALLOWED SUPPLIERS"], allowed));
-    } else if shown["buys"] == true {
+    } else if settings.buys {
         lines.push(
             "No API key or team can use suppliers yet. Grant access with `gateway marketplace allow team:NAME`."
                 .to_owned(),
         );
     }
-    let sold = shown["published"].as_array().into_iter().flatten();
-    let sold: Vec<_> = sold
-        .map(|one| {
-            let listed =
-                if shown["listed"][one["pool"].as_str().unwrap_or_default()].is_object() { "yes" } else { "not yet" };
-            let of = |field: &str| cell(&one[field]);
-            [
-                of("pool"),
-                of("input_usd_per_million"),
-                of("output_usd_per_million"),
-                of("share_percent"),
-                listed.to_owned(),
-            ]
-        })
-        .collect();
+    let sold = settings.published.iter().flatten().map(|offer| {
+        [
+            text_cell(offer.pool.as_str()),
+            price_cell(offer.input_usd_per_million),
+            price_cell(offer.output_usd_per_million),
+            offer.share_percent.to_string(),
+            if settings.is_listed(&offer.pool) { "yes" } else { "not yet" }.to_owned(),
+        ]
+    });
+    let sold: Vec<_> = sold.collect();
     if !sold.is_empty() {
         lines.push(table(
             &["MODEL FOR SALE", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)", "SHARE (%)", "LISTED"],
@@ -302,27 +321,36 @@ fn status(shown: &Value) -> String {
     lines.join("\n\n")
 }
 
-fn suppliers(found: &Value) -> String {
-    let rows = found["suppliers"].as_array().into_iter().flatten().map(|supplier| {
-        ["name", "input_usd_per_million", "output_usd_per_million", "provider_id"].map(|field| cell(&supplier[field]))
+/// Formats a price as it appears in JSON, e.g. `2.0`.
+fn price_cell(usd: f64) -> String {
+    Value::from(usd).to_string()
+}
+
+fn render_suppliers(list: &MarketplaceSupplierList) -> String {
+    let rows = list.suppliers.iter().map(|supplier| {
+        [
+            text_cell(supplier.name.as_str()),
+            price_cell(supplier.input_usd_per_million),
+            price_cell(supplier.output_usd_per_million),
+            text_cell(supplier.provider_id.as_str()),
+        ]
     });
     table(&["SUPPLIER", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)", "ID"], rows)
 }
 
-fn spend(spent: &Value) -> String {
-    let usd = |nano_usd: &Value| signed_money(nano_usd.as_i64().unwrap_or(0));
-    let account = &spent["account"];
-    let balance = usd(&account["balance_nano_usd"]);
-    let held = usd(&account["held_nano_usd"]);
-    let rows = spent["summary"].as_array().into_iter().flatten().map(|row| {
-        let of = |field: &str| cell(&row[field]);
+fn render_spend(spend: &MarketplaceSpend) -> String {
+    let usd = |nano_usd: Option<i64>| signed_money(nano_usd.unwrap_or(0));
+    let account = spend.account.as_ref();
+    let balance = usd(account.and_then(|account| account.balance_nano_usd));
+    let held = usd(account.and_then(|account| account.held_nano_usd));
+    let rows = spend.summary.iter().flatten().map(|total| {
         [
-            of("day"),
-            of("model"),
-            of("state"),
-            of("answers"),
-            usd(&row["cost_nano_usd"]),
-            usd(&row["commission_nano_usd"]),
+            text_cell(total.day.as_deref()),
+            text_cell(total.model.as_deref()),
+            text_cell(total.state.as_deref()),
+            number(total.answers),
+            usd(total.cost_nano_usd),
+            usd(total.commission_nano_usd),
         ]
     });
     let rows = table(&["DAY", "MODEL", "STATE", "RESPONSES", "AMOUNT", "COMMISSION"], rows);
@@ -332,13 +360,15 @@ fn spend(spent: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn terms_are_shown_before_consent_and_missing_steps_after() {
+        let render = |json: Value| render_status(&serde_json::from_value(json).unwrap());
         let terms = json!({ "version": "1", "buying": "Buying: a.", "selling": "Selling: b." });
-        let text = status(&json!({ "account": true, "buys": false, "sells": false, "terms": terms }));
+        let text = render(json!({ "account": true, "buys": false, "sells": false, "terms": terms }));
         assert!(text.contains("Buying: a.") && text.contains("gateway marketplace enable"), "{text}");
-        let text = status(&json!({ "account": true, "buys": true, "sells": false, "terms": terms, "allowed": {} }));
+        let text = render(json!({ "account": true, "buys": true, "sells": false, "terms": terms, "allowed": {} }));
         assert!(text.contains("No API key or team can use suppliers yet"), "{text}");
     }
 }

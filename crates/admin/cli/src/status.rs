@@ -1,14 +1,13 @@
 //! `gateway status`: a one-screen summary of the cluster, its models and its active issues.
 
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, pairs, table};
-use super::time_range::entries;
+use super::output::{list_cell, pairs, table, text_cell};
 use super::{Context, circuit, cluster, doctor};
-use admin::{CircuitView, ClusterStatus};
+use admin_api::cluster::members::ClusterStatus;
+use admin_api::models::circuits::CircuitBreaker;
+use admin_api::models::definitions::{self, ModelSummary, ModelTarget};
 use base::format::plural;
 use serde::Serialize;
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The number of models that fit on the screen.
@@ -41,19 +40,19 @@ struct Model {
     state: &'static str,
     targets: usize,
     targets_available: usize,
-    fallback: Value,
+    fallback: Vec<String>,
 }
 
 /// Prints the summary. It succeeds whenever the gateway responds; `gateway doctor` is the check for scripts.
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let cluster = cluster::status(context).await?;
-    let listed: Value = context.client.json(Call::get(&["models"])).await?;
+    let models = context.client.call(definitions::LIST.request()).await?.into_inner().models;
     let circuits = circuit::fetch_all(context).await?;
     let active_issues = doctor::findings(context).await?.len();
-    let mut targets = entries(&listed, "models").flat_map(|model| entries(model, "targets"));
+    let mut targets = models.iter().flat_map(|model| &model.summary.targets);
     let next_step = if active_issues > 0 {
         Some("Run `gateway doctor` to see the active issues and how to fix them.")
-    } else if targets.all(|target| target["dialect"] == "loopback") {
+    } else if targets.all(|target| target.dialect == "loopback") {
         Some(
             "No provider is connected yet. Add a model with \
              `gateway model create NAME --base-url URL --key-file PATH`.",
@@ -65,7 +64,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         endpoint: context.client.display_endpoints(),
         versions: cluster.nodes.iter().filter_map(|node| node.version.clone()).collect(),
         cluster: Cluster::new(&cluster),
-        models: entries(&listed, "models").map(|model| Model::new(model, &circuits)).collect(),
+        models: models.iter().map(|model| Model::new(&model.summary, &circuits)).collect(),
         active_issues,
         next_step,
     };
@@ -91,18 +90,24 @@ impl Cluster {
 }
 
 impl Model {
-    fn new(model: &Value, circuits: &[CircuitView]) -> Self {
-        let is_available = |target: &&Value| {
-            circuits.iter().all(|circuit| target["name"] != circuit.target.as_str() || circuit.state == "closed")
+    fn new(model: &ModelSummary, circuits: &[CircuitBreaker]) -> Self {
+        let is_available = |target: &&ModelTarget| {
+            circuits.iter().all(|circuit| target.name != circuit.target || circuit.state == "closed")
         };
-        let targets = entries(model, "targets").count();
-        let targets_available = entries(model, "targets").filter(is_available).count();
+        let targets = model.targets.len();
+        let targets_available = model.targets.iter().filter(is_available).count();
         let state = match targets_available {
             0 => "unavailable",
             available if available < targets => "degraded",
             _ => "available",
         };
-        Self { name: cell(&model["name"]), state, targets, targets_available, fallback: model["fallback"].clone() }
+        Self {
+            name: text_cell(model.name.as_str()),
+            state,
+            targets,
+            targets_available,
+            fallback: model.fallback.clone(),
+        }
     }
 }
 
@@ -120,7 +125,7 @@ impl Status {
         models.sort_by_key(|model| model.state == "available");
         let rows = models.iter().take(MODELS_MAX).map(|model| {
             let targets = format!("{} of {}", model.targets_available, model.targets);
-            [model.name.clone(), model.state.to_owned(), targets, cell(&model.fallback)]
+            [model.name.clone(), model.state.to_owned(), targets, list_cell(&model.fallback)]
         });
         if !models.is_empty() {
             parts.push(table(&["MODEL", "STATE", "TARGETS AVAILABLE", "FALLBACK"], rows));
@@ -142,7 +147,8 @@ mod tests {
     #[test]
     fn the_state_of_a_model_follows_its_circuit_breakers() {
         let model = json!({ "name": "m", "targets": [{ "name": "east" }, { "name": "west" }] });
-        let open = |target: &str| CircuitView { target: target.into(), state: "open".into(), ..Default::default() };
+        let model: ModelSummary = serde_json::from_value(model).unwrap();
+        let open = |target: &str| CircuitBreaker { target: target.into(), state: "open".into(), ..Default::default() };
         assert_eq!(Model::new(&model, &[open("other")]).state, "available");
         assert_eq!(Model::new(&model, &[open("east")]).state, "degraded");
         assert_eq!(Model::new(&model, &[open("east"), open("west")]).state, "unavailable");

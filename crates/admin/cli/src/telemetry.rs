@@ -1,10 +1,10 @@
 //! `gateway telemetry`: shows which data the gateway would send to its developers, and whether sending is enabled.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
+use admin_api::Response;
+use admin_api::cluster::telemetry::{self, TelemetryStatus};
 use clap::Subcommand;
-use serde_json::Value;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TelemetryCommand {
@@ -15,25 +15,25 @@ pub(super) enum TelemetryCommand {
 impl TelemetryCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let TelemetryCommand::Show = self;
-        let shown: Value = context.client.json(Call::get(&["telemetry"])).await?;
-        context.output.show(&shown, render)
+        let status = context.client.call(telemetry::STATUS.request()).await?;
+        context.output.show(&status, render)
     }
 }
 
-fn render(shown: &Value) -> String {
-    let text = |field: &str| shown[field].as_str().unwrap_or_default();
-    let report = serde_json::to_string_pretty(&shown["report"]).unwrap_or_default();
-    let address = text("to");
-    let version = text("terms_version");
-    if shown["sends"] == true {
+fn render(status: &Response<TelemetryStatus>) -> String {
+    // Print the original JSON, so that the report is complete even if the node runs a later release.
+    let report = serde_json::to_string_pretty(&status.json()["report"]).unwrap_or_default();
+    let address = &status.to;
+    let version = &status.terms_version;
+    if status.sends {
         return format!("Telemetry is on. This report is sent to {address} once a day:\n\n{report}");
     }
     format!(
         "Telemetry is off: {}. If you enable it, this report will be sent to {address}:\n\n{report}\n\n{}\n\n\
          To accept these terms and enable telemetry, add this to the configuration file:\n\n  \
          [telemetry]\n  enabled = true\n  consent = \"{version}\"",
-        text("silent_since").trim_end_matches('.'),
-        text("terms")
+        status.silent_since.as_deref().unwrap_or_default().trim_end_matches('.'),
+        status.terms
     )
 }
 
@@ -44,11 +44,11 @@ mod tests {
 
     #[test]
     fn the_terms_and_how_to_agree_are_shown_before_consent() {
-        let shown = json!({
+        let status = json!({
             "sends": false, "silent_since": "telemetry.enabled is false", "to": "https://m/v1/telemetry", "report": { "nodes": 3 },
             "terms": "Once a day.", "terms_version": "1",
         });
-        let text = render(&shown);
+        let text = render(&status.try_into().unwrap());
         assert!(
             text.starts_with(
                 "Telemetry is off: telemetry.enabled is false. If you enable it, this report will be sent to \

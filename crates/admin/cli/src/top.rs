@@ -2,14 +2,15 @@
 //! circuit breakers.
 
 use super::Context;
-use super::client::{Call, Client, EndpointMetrics};
+use super::client::{Client, EndpointMetrics};
 use super::cluster::{node_state, notes, status};
 use super::failure::Failure;
-use super::output::{cell, number, table};
-use admin::ClusterStatus;
+use super::output::{number, table, text_cell};
+use admin_api::Response;
+use admin_api::cluster::members::ClusterStatus;
+use admin_api::diagnostics::activity::{self, Activity};
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -32,7 +33,7 @@ pub(super) struct TopArgs {
 /// One snapshot of the overview.
 #[derive(Debug, Serialize)]
 struct Overview {
-    cluster: ClusterStatus,
+    cluster: Response<ClusterStatus>,
     /// The state that each configured endpoint reports about itself.
     endpoints: Vec<Endpoint>,
     /// The used fraction of each limit, from 0 to 1, by model and then by dimension.
@@ -42,17 +43,7 @@ struct Overview {
     /// The circuit breaker state by target: 0 is closed, 1 is open and 2 is half-open.
     circuits: BTreeMap<String, f64>,
     /// The keys that currently use model capacity, and the keys with the most rejections in the last few minutes.
-    activity: Vec<Activity>,
-}
-
-/// The key activity that one endpoint reports.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct Activity {
-    running: Vec<Value>,
-    /// The queued requests. Earlier releases do not report them.
-    #[serde(default)]
-    waiting: Vec<Value>,
-    refused: Vec<Value>,
+    activity: Vec<Response<Activity>>,
 }
 
 /// The state of one endpoint.
@@ -75,10 +66,11 @@ impl TopArgs {
                 _ = ticks.tick() => {}
                 _ = tokio::signal::ctrl_c() => return Ok(()),
             }
-            let glance = Overview::fetch(context).await?;
-            let draw =
-                |glance: &Overview| if clears { format!("{CLEAR_SCREEN}{}", glance.text()) } else { glance.text() };
-            context.output.show(&glance, draw)?;
+            let overview = Overview::fetch(context).await?;
+            let draw = |overview: &Overview| {
+                if clears { format!("{CLEAR_SCREEN}{}", overview.text()) } else { overview.text() }
+            };
+            context.output.show(&overview, draw)?;
             if self.once {
                 return Ok(());
             }
@@ -91,14 +83,14 @@ impl Overview {
         let cluster = status(context).await?;
         let scraped = context.client.scrape().await;
         let clients: Vec<Client> = context.client.per_endpoint().collect();
-        let asked = clients.iter().map(|client| client.json(Call::get(&["activity"])));
+        let requests = clients.iter().map(|client| client.call(activity::GET.request()));
         // Ignore failures, because earlier releases do not report activity and a node may be down.
-        let activity = futures_util::future::join_all(asked).await.into_iter().flatten().collect();
+        let activity = futures_util::future::join_all(requests).await.into_iter().flatten().collect();
         Ok(Self { activity, ..Self::new(cluster, &scraped) })
     }
 
-    fn new(cluster: ClusterStatus, scraped: &[EndpointMetrics]) -> Self {
-        let mut glance = Self {
+    fn new(cluster: Response<ClusterStatus>, scraped: &[EndpointMetrics]) -> Self {
+        let mut overview = Self {
             cluster,
             endpoints: Vec::new(),
             utilization: BTreeMap::new(),
@@ -107,9 +99,9 @@ impl Overview {
             activity: Vec::new(),
         };
         for one in scraped {
-            glance.add(one);
+            overview.add(one);
         }
-        glance
+        overview
     }
 
     fn add(&mut self, scraped: &EndpointMetrics) {
@@ -193,23 +185,27 @@ impl Overview {
             let circuits = self.circuits.iter().map(|(target, state)| [target.clone(), circuit(*state).to_owned()]);
             parts.push(table(&["TARGET", "CIRCUIT BREAKER"], circuits));
         }
-        let rows = |of: fn(&Activity) -> &Vec<Value>, columns: [&str; 3]| {
-            let rows = self.activity.iter().flat_map(of);
-            rows.map(|row| columns.map(|column| cell(&row[column]))).collect::<Vec<_>>()
-        };
-        let running = rows(|activity| &activity.running, ["model", "key", "running"]);
-        let refused = rows(|activity| &activity.refused, ["key", "reason", "refused"]);
-        if !running.is_empty() {
-            parts.push(table(&["MODEL", "KEY", "IN FLIGHT"], running));
-        }
-        let waiting = rows(|activity| &activity.waiting, ["model", "key", "waiting"]);
-        if !waiting.is_empty() {
-            parts.push(table(&["MODEL", "KEY", "QUEUED"], waiting));
-        }
-        if !refused.is_empty() {
-            parts.push(table(&["KEY", "REASON", "REJECTED (LAST 5 MIN)"], refused));
-        }
+        parts.extend(self.activity_tables());
         parts.join("\n\n")
+    }
+
+    /// Formats the running, queued and rejected requests. Empty tables are omitted.
+    fn activity_tables(&self) -> Vec<String> {
+        let cells = |first: Option<&str>, second: Option<&str>, count: u64| {
+            [text_cell(first), text_cell(second), count.to_string()]
+        };
+        let running = self.activity.iter().flat_map(|activity| &activity.running);
+        let running = running.map(|row| cells(Some(&row.model), row.key.as_deref(), row.running));
+        let waiting = self.activity.iter().flat_map(|activity| &activity.waiting);
+        let waiting = waiting.map(|row| cells(Some(&row.model), row.key.as_deref(), row.waiting));
+        let rejected = self.activity.iter().flat_map(|activity| &activity.refused);
+        let rejected = rejected.map(|row| cells(row.key.as_deref(), Some(&row.reason), row.refused));
+        let tables: [(_, Vec<_>); 3] = [
+            (["MODEL", "KEY", "IN FLIGHT"], running.collect()),
+            (["MODEL", "KEY", "QUEUED"], waiting.collect()),
+            (["KEY", "REASON", "REJECTED (LAST 5 MIN)"], rejected.collect()),
+        ];
+        tables.into_iter().filter(|(_, rows)| !rows.is_empty()).map(|(headings, rows)| table(&headings, rows)).collect()
     }
 }
 
@@ -259,9 +255,9 @@ mod tests {
         let scraped =
             |url: &str, text: Option<&str>| EndpointMetrics { url: url.into(), text: text.map(str::to_owned) };
         let all = [scraped("a", Some(text)), scraped("b", Some(text)), scraped("c", None)];
-        let glance = Overview::new(ClusterStatus::default(), &all);
-        assert_eq!(glance.waiting, BTreeMap::from([(0, 2), (9, 8)]));
-        let shown = glance.text();
+        let overview = Overview::new(Response::default(), &all);
+        assert_eq!(overview.waiting, BTreeMap::from([(0, 2), (9, 8)]));
+        let shown = overview.text();
         for line in [
             "gpt-4  -       -         50%",
             "a         scheduling_fail_closed  3          5       0 ms",

@@ -1,12 +1,13 @@
 //! Opt-in telemetry for the gateway's developers. The cluster sends one report per day, which contains only what
 //! `gateway telemetry show` prints.
 
+use admin_api::cluster::telemetry::{TelemetryReport, TelemetryStatus};
 use base::clock;
 use ledger::entry::{Op, Outcome};
 use ledger::model::NodeId;
 use parking_lot::Mutex;
 use raft::Leader;
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,18 +57,18 @@ impl Telemetry {
     }
 
     /// Builds the complete report.
-    fn report(&self) -> Value {
+    fn report(&self) -> TelemetryReport {
         let group = self.leader.group();
         // The hash hides the cluster ID. Changing `renewal` yields a new installation ID.
         let id = Sha256::new().chain_update(b"telemetry").chain_update(group.cluster_id().unwrap_or_default());
         let id = hex::encode(&id.chain_update(&self.config.renewal).finalize()[..16]);
-        json!({
-            "install_id": id,
-            "version": env!("CARGO_PKG_VERSION"),
-            "platform": format!("{}-{}", std::env::consts::OS, std::env::consts::ARCH),
-            "database": if self.identity.database().is_server() { "postgres" } else { "sqlite" },
-            "nodes": group.members().len(),
-        })
+        TelemetryReport {
+            database: if self.identity.database().is_server() { "postgres" } else { "sqlite" }.to_owned(),
+            install_id: id,
+            nodes: group.members().len() as u64,
+            platform: format!("{}-{}", std::env::consts::OS, std::env::consts::ARCH),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
     }
 
     /// Returns the newest gateway version that the receiver reported.
@@ -76,12 +77,16 @@ impl Telemetry {
     }
 
     /// Returns the telemetry status as shown to operators.
-    pub fn status_json(&self) -> Value {
-        json!({
-            "sends": self.disabled_reason().is_none(), "silent_since": self.disabled_reason(), "to": gateway_config::redact::url(&self.address()), "report": self.report(),
-            "terms": TERMS, "terms_version": TERMS_VERSION,
-            "newest_version": self.newest_version(),
-        })
+    pub fn status(&self) -> TelemetryStatus {
+        TelemetryStatus {
+            sends: self.disabled_reason().is_none(),
+            silent_since: self.disabled_reason().map(str::to_owned),
+            to: gateway_config::redact::url(&self.address()).to_string(),
+            report: self.report(),
+            terms: TERMS.to_owned(),
+            terms_version: TERMS_VERSION.to_owned(),
+            newest_version: self.newest_version(),
+        }
     }
 
     fn address(&self) -> String {
@@ -150,27 +155,27 @@ impl Telemetry {
     async fn send(&self) -> Result<(), String> {
         let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT);
         let http = http.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| error.to_string())?;
-        let request =
-            http.post(self.address()).header("content-type", "application/json").body(self.report().to_string());
+        let body = serde_json::to_vec(&self.report()).map_err(|error| error.to_string())?;
+        let request = http.post(self.address()).header("content-type", "application/json").body(body);
         let failed = |error: reqwest::Error| error.without_url().to_string();
-        let mut answer = request.send().await.map_err(failed)?;
-        if !answer.status().is_success() {
-            return Err(format!("the server returned HTTP status {}", answer.status().as_u16()));
+        let mut response = request.send().await.map_err(failed)?;
+        if !response.status().is_success() {
+            return Err(format!("the server returned HTTP status {}", response.status().as_u16()));
         }
         let mut read = Vec::new();
-        while let Some(piece) = answer.chunk().await.map_err(failed)?.filter(|_| read.len() < RESPONSE_BYTES_MAX) {
-            read.extend_from_slice(&piece);
+        while let Some(chunk) = response.chunk().await.map_err(failed)?.filter(|_| read.len() < RESPONSE_BYTES_MAX) {
+            read.extend_from_slice(&chunk);
         }
-        let said: Value = serde_json::from_slice(&read).unwrap_or_default();
-        *self.newest.lock() = parse_version(&said["newest_version"]);
+        let reply: Value = serde_json::from_slice(&read).unwrap_or_default();
+        *self.newest.lock() = parse_version(&reply["newest_version"]);
         tracing::debug!(at_us = clock::wall_us(), "sent telemetry");
         Ok(())
     }
 }
 
 /// Validates the untrusted version string from the receiver. Only digits and periods are accepted.
-fn parse_version(said: &Value) -> Option<String> {
-    let text = said.as_str()?;
+fn parse_version(version: &Value) -> Option<String> {
+    let text = version.as_str()?;
     let is_version =
         (1..=20).contains(&text.len()) && text.chars().all(|letter| letter.is_ascii_digit() || letter == '.');
     is_version.then(|| text.to_owned())
@@ -179,6 +184,7 @@ fn parse_version(said: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_newer_version_consists_of_digits_and_dots() {

@@ -5,14 +5,13 @@ use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
 use crate::limits::pool_view::PoolChange;
 use crate::targets::circuits;
-use crate::targets::circuits::CircuitView;
+use admin_api::cluster::events::{EventLogEntry, EventPage, PastClusterState, PastNodeState, PastQuotaState};
 use admin_api::limits::pools::{ModelLimitUsage, ModelLimits};
 use base::clock;
 use ledger::model::{NodeId, Scope};
 use ledger::state::{NodeStatus, QuotaView, State};
 use ledger::time::Stamp;
 use raft::history::{Event, EventPayload, HistoricalState, HistoryError};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::format::{self, rfc3339};
@@ -23,86 +22,6 @@ const QUOTAS_MAX: usize = 1_000;
 
 /// The number of consecutive log entries that are expected to include an entry with a timestamp.
 const TIMESTAMP_SCAN_MAX: usize = 20;
-
-/// A page of events, with the cursor for the next page.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct EventPage {
-    /// The events, in log order.
-    pub events: Vec<EventView>,
-    /// The index to request next. The index is valid on any node.
-    pub next: u64,
-}
-
-/// One entry of the log.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct EventView {
-    /// The entry's log index, which is the same on every node.
-    pub index: u64,
-    /// The term in which the entry was appended.
-    pub term: u64,
-    /// This node's estimate of the entry's time. It is an estimate because ledger time pauses while there is no leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub time: Option<String>,
-    /// Whether the entry had no effect because its proposer's term had ended.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub void: bool,
-    /// The entry's operations, in order. Each object has the operation's name in `op`.
-    pub ops: Vec<Value>,
-}
-
-/// The state of the ledger at a log index.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct PastLedgerView {
-    /// The log index.
-    pub index: u64,
-    /// The ledger's digest at that index, which is the same on every node.
-    pub digest: String,
-    /// The index of the snapshot from which the replay started; absent if it started from the first entry.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub snapshot_index: Option<u64>,
-    /// This node's estimate of the time at that index.
-    pub time: String,
-    /// The pools, with their limits and usage.
-    pub pools: Vec<ModelLimits>,
-    /// The nodes and their status in the ledger.
-    pub nodes: Vec<PastNodeView>,
-    /// The quotas that had any usage.
-    pub quotas: Vec<PastQuotaView>,
-    /// Whether `quotas` was truncated.
-    pub more_quotas: bool,
-    /// The circuit breakers that were open or had recorded failures.
-    pub circuits: Vec<CircuitView>,
-    /// The number of revoked keys, users and teams.
-    pub revoked: u64,
-}
-
-/// The state of a node at a log index.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastNodeView {
-    /// The node's ID.
-    pub id: u64,
-    /// The log index at which the node's process had started.
-    pub incarnation: u64,
-    /// One plus the number of times that the node's lease had ended since the process started.
-    pub epoch: u64,
-    /// The node's status: `whole`, `draining`, `drained` or `fenced`.
-    pub part: String,
-}
-
-/// The state of a quota at a log index.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastQuotaView {
-    /// The quota's owner: `key:ID`, `user:ID` or `team:ID`.
-    pub scope: String,
-    /// The name of the quota.
-    pub quota: String,
-    /// The amount that the quota allowed.
-    pub limit: u64,
-    /// The amount that had been used.
-    pub used: u64,
-    /// The amount that was reserved by running requests.
-    pub pending: u64,
-}
 
 impl Capacity {
     /// Returns the committed entries starting at `from`, waiting for the first entry if necessary.
@@ -116,17 +35,17 @@ impl Capacity {
         &self,
         from: Option<u64>,
         last: u64,
-        most: usize,
+        max_entries: usize,
         wait: Duration,
     ) -> Result<EventPage, AdminError> {
         let group = self.leader.group();
         let from = from.unwrap_or_else(|| (group.applied_index() + 1).saturating_sub(last));
-        let events = match group.events(from, most, wait).await {
+        let events = match group.events(from, max_entries, wait).await {
             // If fewer than `last` entries remain in the log, return all of them.
-            Err(HistoryError::Purged { lowest, .. }) if last > 0 => group.events(lowest, most, wait).await,
+            Err(HistoryError::Purged { lowest, .. }) if last > 0 => group.events(lowest, max_entries, wait).await,
             events => events,
         };
-        let events: Vec<EventView> =
+        let events: Vec<EventLogEntry> =
             events.map_err(to_admin_error)?.into_iter().map(|event| self.event_view(event)).collect();
         let next = events.last().map_or(from, |event| event.index + 1);
         Ok(EventPage { events, next })
@@ -136,7 +55,7 @@ impl Capacity {
     ///
     /// # Errors
     /// Returns the same errors as [`Self::events_since`].
-    pub(crate) async fn ledger_at(&self, index: u64) -> Result<PastLedgerView, AdminError> {
+    pub(crate) async fn ledger_at(&self, index: u64) -> Result<PastClusterState, AdminError> {
         let past = self.leader.group().state_at(index).await.map_err(to_admin_error)?;
         Ok(self.past_view(index, &past))
     }
@@ -188,29 +107,29 @@ impl Capacity {
         clock::wall_us().saturating_sub(self.leader.stamp().0.saturating_sub(stamp.0))
     }
 
-    fn event_view(&self, event: Event) -> EventView {
+    fn event_view(&self, event: Event) -> EventLogEntry {
         let Event { index, term, what } = event;
-        let view = EventView { index, term, ..EventView::default() };
+        let without_time = |op: Value| EventLogEntry { index, term, time: None, void: false, ops: vec![op] };
         match what {
-            EventPayload::Leads => EventView { ops: vec![json!({ "op": "term", "term": term })], ..view },
+            EventPayload::Leads => without_time(json!({ "op": "term", "term": term })),
             EventPayload::Members(members) => {
-                let shown = members.iter().map(|(id, addr, votes)| json!({ "id": id, "addr": addr, "votes": votes }));
-                EventView { ops: vec![json!({ "op": "members", "members": shown.collect::<Vec<_>>() })], ..view }
+                let members = members.iter().map(|(id, addr, votes)| json!({ "id": id, "addr": addr, "votes": votes }));
+                without_time(json!({ "op": "members", "members": members.collect::<Vec<_>>() }))
             }
             EventPayload::Ops(entry) => {
                 let ops = entry.ops.iter().map(|op| humanize(serde_json::to_value(op).unwrap_or(Value::Null)));
                 let time = Some(self.format_wall_time(entry.stamp));
                 let void = entry.proposer_term != term;
-                EventView { time, void, ops: ops.collect(), ..view }
+                EventLogEntry { index, term, time, void, ops: ops.collect() }
             }
         }
     }
 
-    fn past_view(&self, index: u64, past: &HistoricalState) -> PastLedgerView {
+    fn past_view(&self, index: u64, past: &HistoricalState) -> PastClusterState {
         let state = past.state();
         let quotas = state.quotas_after(None, QUOTAS_MAX);
         let circuits = state.circuits().map(|(target, circuit)| circuits::view(target, Some(circuit), state.stamp()));
-        PastLedgerView {
+        PastClusterState {
             index,
             digest: past.digest().to_string(),
             snapshot_index: past.snapshot,
@@ -246,16 +165,16 @@ fn pool(pool: &ledger::state::PoolView) -> ModelLimits {
     ModelLimits { model: pool.name.to_string(), version: pool.version, limits, usage, ..ModelLimits::default() }
 }
 
-fn node(state: &State, id: NodeId) -> PastNodeView {
+fn node(state: &State, id: NodeId) -> PastNodeState {
     let who = state.lease_id(id).unwrap_or_default();
     let part = state.node_status(id).map_or("whole", status_name).to_owned();
-    PastNodeView { id: id.0, incarnation: who.incarnation.0, epoch: who.epoch.0, part }
+    PastNodeState { id: id.0, incarnation: who.incarnation.0, epoch: who.epoch.0, part }
 }
 
-fn quota(scope: Scope, view: &QuotaView) -> PastQuotaView {
+fn quota(scope: Scope, view: &QuotaView) -> PastQuotaState {
     let scope = format::scope(scope);
     let quota = quota_name(view.kind).to_owned();
-    PastQuotaView { scope, quota, limit: view.limit.most, used: view.used, pending: view.pending }
+    PastQuotaState { scope, quota, limit: view.limit.most, used: view.used, pending: view.pending }
 }
 
 /// Returns the name that operators see for a node's status in the ledger.

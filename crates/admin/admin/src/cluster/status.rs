@@ -3,6 +3,7 @@
 use crate::cluster::events::status_name;
 use crate::error::AdminError;
 use crate::limits::capacity::Capacity;
+use admin_api::cluster::members::{ClusterNode, ClusterStatus};
 use ledger::entry::{Op, Outcome};
 use ledger::model::{Incarnation, NodeId};
 use ledger::state::{Digest, NodeStatus};
@@ -12,7 +13,6 @@ use raft::group::clocks::SKEW_MAX_US;
 use raft::group::{ChangeError, Member, MemberStatus, Role};
 use raft::upgrade::FinalizeError;
 use raft::{Leader, ProposeError};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::format::rfc3339;
@@ -56,97 +56,6 @@ pub(crate) enum ClusterChange {
         /// The actor who declared the node dead.
         by: String,
     },
-}
-
-/// The status of the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterStatus {
-    /// The ID of the responding node.
-    pub node_id: u64,
-    /// The ID of the leader, if known.
-    pub leader_id: Option<u64>,
-    /// The leader's term.
-    pub term: u64,
-    /// The highest committed log index that this node knows of.
-    pub committed_index: u64,
-    /// The last log index that this node has applied to its ledger.
-    pub applied_index: u64,
-    /// The finalized feature level. The cluster uses only features that builds of this level support.
-    #[serde(default)]
-    pub level: u32,
-    /// The unresponsive voters, if a membership change is in progress that cannot complete without one of them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub change_waits_for: Vec<u64>,
-    /// The latest gateway version, if telemetry has reported it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub newest_version: Option<String>,
-    /// The differences between the models in the nodes' configuration files, one message each.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub file_differences: Vec<String>,
-    /// All members of the cluster.
-    pub nodes: Vec<ClusterNode>,
-}
-
-impl ClusterStatus {
-    /// Returns whether more than half of the voters respond to the reporting node.
-    pub fn reaches_majority(&self) -> bool {
-        let voters = || self.nodes.iter().filter(|node| node.role != "learner");
-        2 * voters().filter(|node| node.alive).count() > voters().count()
-    }
-}
-
-/// The status of a cluster member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterNode {
-    /// The node's ID.
-    pub id: u64,
-    /// The node's peer address.
-    pub addr: String,
-    /// The node's role: `voter` or `learner`.
-    pub role: String,
-    /// Whether the node has responded recently.
-    pub alive: bool,
-    /// The index up to which the node's log is known to match the leader's log. Only the leader reports this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub matched_index: Option<u64>,
-    /// The last log index that the node has applied, as reported by the node itself.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub applied_index: Option<u64>,
-    /// The node's status if it is not fully participating: `draining`, `drained` or `fenced`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub part: Option<String>,
-    /// The hexadecimal digest of the node's ledger at `digest_index`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub digest: Option<String>,
-    /// Whether the node's ledger differs from the state that the log produced. Only a thorough check detects this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub damaged: bool,
-    /// The log index at which the digest was taken. All nodes use the same index if they have one in common.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub digest_index: Option<u64>,
-    /// The version of the node's build.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<String>,
-    /// The feature level that the node's build supports.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level: Option<u32>,
-    /// The expiry date of the node's peer certificate or its CA certificate, whichever is earlier.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate_ends: Option<String>,
-    /// The offset of the node's wall clock from the majority's clocks, negative if the node is behind. If no majority
-    /// agrees, the offset is relative to the responding node's clock.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub clock_ahead_ms: Option<i64>,
-    /// The measured round-trip time from the responding node; absent for that node itself and for unreachable nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub round_trip_ms: Option<u64>,
-    /// The certificate problem that prevents the responding node from connecting to this node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refused: Option<String>,
-    /// The warnings that need an operator's attention: `certificate_expired`, `certificate_expires_soon`, `clock_off`
-    /// or `clocks_differ`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
 }
 
 impl Capacity {

@@ -4,9 +4,10 @@
 //! majority of the voters and none of the nodes that it reaches can reach that node. Two majorities overlap, so a node that is connected to
 //! a majority is never reported as down.
 
-use crate::cluster::status::{ClusterNode, ClusterStatus, survey};
+use crate::cluster::status::survey;
 use crate::doctor::findings::{KeyedFinding, merge, new_finding};
 use crate::peers::{self, PeerCall};
+use admin_api::cluster::members::{ClusterNode, ClusterStatus};
 use engine::active_findings::Finding;
 use raft::Leader;
 use raft::group::membership_check::Contact;

@@ -1,43 +1,40 @@
 //! `/api/v1/admin/cluster`: cluster membership, the status of each member, and membership changes.
 
 use super::Admin;
-use super::fields::{Fields, PathName};
+use super::fields::PathName;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
 use crate::cluster::config_drift::FINDING;
-use crate::cluster::status::{ClusterChange, ClusterStatus};
-use crate::error::{AdminError, json};
+use crate::cluster::status::ClusterChange;
+use crate::error::AdminError;
 use crate::shared_settings::BACKUP_ROWS_FILE;
-use axum::Json;
-use axum::body::Body;
+use admin_api::NoBody;
+use admin_api::cluster::members::{
+    AddClusterMemberRequest, ClusterBackupQuery, ClusterStatus, ClusterStatusQuery, TransferLeaderRequest,
+};
+use admin_api::cluster::telemetry::TelemetryStatus;
 use axum::extract::State;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
-use http::{StatusCode, Uri};
 use std::collections::BTreeMap;
 
-type StatusResult = Result<Json<ClusterStatus>, AdminError>;
-
 /// Returns the cluster status. With `thorough=true`, every member first checks every row of its ledger.
-pub(super) async fn status(State(admin): State<Admin>, uri: Uri) -> StatusResult {
-    let mut query = Fields::from_query(&uri)?;
-    let thorough = query.flag("thorough")?;
-    query.finish()?;
+pub(super) async fn status(State(admin): State<Admin>, input: Input<ClusterStatusQuery>) -> Outcome<ClusterStatus> {
+    let ClusterStatusQuery { thorough } = input.query()?;
     let newest_version = admin.telemetry.newest_version();
     let file_differences = admin.app.notices().remove(FINDING).unwrap_or_default();
-    Ok(Json(ClusterStatus { newest_version, file_differences, ..admin.capacity.survey(thorough).await }))
+    Ok(Reply::ok(&ClusterStatus { newest_version, file_differences, ..admin.capacity.survey(thorough).await }))
 }
 
 /// Returns the telemetry data that is sent to the gateway's developers.
-pub(super) async fn telemetry(State(admin): State<Admin>) -> Response {
-    json(StatusCode::OK, &admin.telemetry.status_json())
+pub(super) async fn telemetry(State(admin): State<Admin>, _: Input) -> Outcome<TelemetryStatus> {
+    Ok(Reply::ok(&admin.telemetry.status()))
 }
 
 /// Returns the ledger as one backup file. With `whole`, the file also contains the other data that a cluster needs. Any
 /// node can serve this, with or without a leader.
-pub(super) async fn backup(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
-    let mut query = Fields::from_query(&uri)?;
-    let whole = query.flag("whole")?;
-    query.finish()?;
+pub(super) async fn backup(State(admin): State<Admin>, input: Input<ClusterBackupQuery>) -> Outcome<NoBody> {
+    let ClusterBackupQuery { whole } = input.query()?;
     let mut files = BTreeMap::new();
     if whole {
         files = admin.settings.files().await.map_err(|cause| {
@@ -54,64 +51,81 @@ pub(super) async fn backup(State(admin): State<Admin>, uri: Uri) -> Result<Respo
         }
     }
     let bytes = admin.capacity.backup(files).await?;
-    Ok(([(CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
+    Ok(Reply::raw(([(CONTENT_TYPE, "application/octet-stream")], bytes).into_response()))
 }
 
-pub(super) async fn add(State(admin): State<Admin>, body: Body) -> StatusResult {
-    let mut fields = Fields::from_body(body).await?;
-    let id = fields.limit("id")?;
-    let addr = fields.text("addr")?;
-    fields.finish()?;
+pub(super) async fn add(
+    State(admin): State<Admin>,
+    mut input: BodyInput<AddClusterMemberRequest>,
+) -> Outcome<ClusterStatus> {
+    let AddClusterMemberRequest { id, addr } = input.body().await?;
     let id = id.filter(|&id| id > 0).ok_or_else(|| AdminError::invalid("id", "The node ID must be 1 or greater."))?;
     let addr = addr.unwrap_or_default();
     let port = addr.rsplit_once(':').and_then(|(host, port)| (!host.is_empty()).then(|| port.parse::<u16>()));
     if !matches!(port, Some(Ok(_))) {
         return Err(AdminError::invalid("addr", "The node address must have the form HOST:PORT, e.g. 10.0.0.1:7081."));
     }
-    admin.capacity.change_cluster(ClusterChange::Add { id, addr }).await.map(Json)
+    apply_change(&admin, ClusterChange::Add { id, addr }).await
 }
 
-pub(super) async fn promote(State(admin): State<Admin>, PathName(id): PathName) -> StatusResult {
-    admin.capacity.change_cluster(ClusterChange::Promote(parse_node_id(&id)?)).await.map(Json)
+pub(super) async fn promote(State(admin): State<Admin>, PathName(id): PathName, _: Input) -> Outcome<ClusterStatus> {
+    apply_change(&admin, ClusterChange::Promote(parse_node_id(&id)?)).await
 }
 
-pub(super) async fn remove(State(admin): State<Admin>, PathName(id): PathName) -> StatusResult {
-    admin.capacity.change_cluster(ClusterChange::Remove(parse_node_id(&id)?)).await.map(Json)
+pub(super) async fn remove(State(admin): State<Admin>, PathName(id): PathName, _: Input) -> Outcome<ClusterStatus> {
+    apply_change(&admin, ClusterChange::Remove(parse_node_id(&id)?)).await
 }
 
 /// Transfers leadership to the given voter, or to any other voter if the request specifies none.
-pub(super) async fn transfer(State(admin): State<Admin>, body: Body) -> StatusResult {
-    let mut fields = Fields::from_body(body).await?;
-    let id = fields.limit("id")?;
-    fields.finish()?;
-    admin.capacity.change_cluster(ClusterChange::Transfer(id)).await.map(Json)
+pub(super) async fn transfer(
+    State(admin): State<Admin>,
+    mut input: BodyInput<TransferLeaderRequest>,
+) -> Outcome<ClusterStatus> {
+    let TransferLeaderRequest { id } = input.body().await?;
+    apply_change(&admin, ClusterChange::Transfer(id)).await
 }
 
 /// Drains a node, so that it releases its leased capacity and keeps no new capacity.
-pub(super) async fn drain(State(admin): State<Admin>, who: AdminPrincipal, PathName(id): PathName) -> StatusResult {
+pub(super) async fn drain(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    PathName(id): PathName,
+    _: Input,
+) -> Outcome<ClusterStatus> {
     set_drained(&admin, &who, &id, true).await
 }
 
-pub(super) async fn undrain(State(admin): State<Admin>, who: AdminPrincipal, PathName(id): PathName) -> StatusResult {
+pub(super) async fn undrain(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    PathName(id): PathName,
+    _: Input,
+) -> Outcome<ClusterStatus> {
     set_drained(&admin, &who, &id, false).await
 }
 
-async fn set_drained(admin: &Admin, who: &AdminPrincipal, id: &str, on: bool) -> StatusResult {
+async fn set_drained(admin: &Admin, who: &AdminPrincipal, id: &str, on: bool) -> Outcome<ClusterStatus> {
     let change = ClusterChange::Drain { id: parse_node_id(id)?, on, by: who.actor.to_string() };
-    admin.capacity.change_cluster(change).await.map(Json)
+    apply_change(admin, change).await
 }
 
 /// Fences a dead node, which immediately releases the capacity that it held.
-pub(super) async fn fence(State(admin): State<Admin>, who: AdminPrincipal, PathName(id): PathName) -> StatusResult {
-    admin
-        .capacity
-        .change_cluster(ClusterChange::Fence { id: parse_node_id(&id)?, by: who.actor.to_string() })
-        .await
-        .map(Json)
+pub(super) async fn fence(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    PathName(id): PathName,
+    _: Input,
+) -> Outcome<ClusterStatus> {
+    apply_change(&admin, ClusterChange::Fence { id: parse_node_id(&id)?, by: who.actor.to_string() }).await
 }
 
-pub(super) async fn finalize(State(admin): State<Admin>) -> StatusResult {
-    admin.capacity.change_cluster(ClusterChange::Finalize).await.map(Json)
+pub(super) async fn finalize(State(admin): State<Admin>, _: Input) -> Outcome<ClusterStatus> {
+    apply_change(&admin, ClusterChange::Finalize).await
+}
+
+/// Applies a change and responds with the resulting status.
+async fn apply_change(admin: &Admin, change: ClusterChange) -> Outcome<ClusterStatus> {
+    Ok(Reply::ok(&admin.capacity.change_cluster(change).await?))
 }
 
 /// Parses the node ID in a request path.

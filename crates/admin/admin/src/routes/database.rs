@@ -2,19 +2,16 @@
 //! old database anymore.
 
 use super::Admin;
-use crate::cluster::database_check;
-use crate::error::{AdminError, json};
+use super::handler::{Input, Outcome, Reply};
+use crate::cluster::database_check::{self, NodeDatabase};
+use admin_api::cluster::database::{DatabaseNode, DatabaseStatus};
 use axum::extract::State;
-use axum::response::Response;
-use http::StatusCode;
-use serde_json::{Value, json as value};
 
-pub(super) async fn show(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let nodes = database_check::databases_by_node(&admin.app, admin.capacity.leader()).await;
-    let shown = |(node, used): (u64, Option<database_check::NodeDatabase>)| match used {
-        Some(database_check::NodeDatabase { id, name }) => value!({ "node": node, "id": id, "name": name }),
-        None => value!({ "node": node, "id": null, "name": null }),
-    };
-    let nodes: Vec<Value> = nodes.into_iter().map(shown).collect();
-    Ok(json(StatusCode::OK, &value!({ "nodes": nodes })))
+pub(super) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<DatabaseStatus> {
+    let databases = database_check::databases_by_node(&admin.app, admin.capacity.leader()).await;
+    let nodes = databases.into_iter().map(|(node, database)| match database {
+        Some(NodeDatabase { id, name }) => DatabaseNode { node, id, name: Some(name) },
+        None => DatabaseNode { node, id: None, name: None },
+    });
+    Ok(Reply::ok(&DatabaseStatus { nodes: nodes.collect() }))
 }

@@ -2,17 +2,25 @@
 //! marketplace spend.
 
 use super::Admin;
-use super::fields::{Fields, PathName};
+use super::fields::PathName;
+use super::handler::{BodyInput, Input, Outcome, Reply};
+use super::limit_fields::parse_dollars;
 use super::principal::AdminPrincipal;
 use super::quotas::find;
-use crate::error::{AdminError, json};
-use axum::body::Body;
+use crate::error::AdminError;
+use admin_api::Dollars;
+use admin_api::cluster::marketplace::{
+    CreateMarketplaceAccountRequest, MarketplaceSignUp, MarketplaceStatus, PublishMarketplaceModelRequest,
+    SetMarketplaceAccessRequest, SetMarketplaceAgreementRequest,
+};
+use admin_api::cluster::marketplace_trades::{MarketplaceSpend, MarketplaceSupplierList};
 use axum::extract::State;
-use axum::response::Response;
 use engine::marketplace::{Agreement, AgreementError, SignUpOutcome, TERMS_VERSION, TermsReply};
 use gateway_config::Publication;
 use http::StatusCode;
-use serde_json::json as value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use store::format;
 
@@ -33,26 +41,38 @@ impl From<AgreementError> for AdminError {
     }
 }
 
-async fn update_agreement(admin: &Admin, edit: impl Fn(&mut Agreement)) -> Result<Response, AdminError> {
-    admin.app.marketplace.update_agreement(edit).await?;
-    Ok(json(StatusCode::OK, &admin.app.marketplace.status_json()))
+/// Converts JSON that the engine has built to its response type.
+fn from_engine<T: DeserializeOwned + Serialize>(json: &Value) -> Result<T, AdminError> {
+    let response = T::deserialize(json).map_err(|cause| {
+        tracing::error!(%cause, "the marketplace data does not match its response type");
+        AdminError::Internal
+    })?;
+    debug_assert_eq!(serde_json::to_value(&response).ok().as_ref(), Some(json), "the response type is out of date");
+    Ok(response)
 }
 
-pub(super) async fn show(State(admin): State<Admin>) -> Response {
-    json(StatusCode::OK, &admin.app.marketplace.status_json())
+fn current_status(admin: &Admin) -> Result<MarketplaceStatus, AdminError> {
+    from_engine(&admin.app.marketplace.status_json())
+}
+
+async fn update_agreement(admin: &Admin, edit: impl Fn(&mut Agreement)) -> Outcome<MarketplaceStatus> {
+    admin.app.marketplace.update_agreement(edit).await?;
+    Ok(Reply::ok(&current_status(admin)?))
+}
+
+pub(super) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<MarketplaceStatus> {
+    Ok(Reply::ok(&current_status(&admin)?))
 }
 
 /// Records whether the operator accepts the marketplace terms.
-pub(super) async fn agree(State(admin): State<Admin>, who: AdminPrincipal, body: Body) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(body).await?;
-    let said = |fields: &mut Fields, field: &str| match fields.has(field) {
-        true => fields.flag(field).map(Some),
-        false => Ok(None),
-    };
-    let buying = said(&mut fields, "buying")?;
-    let selling = said(&mut fields, "selling")?;
-    let terms = fields.text("terms")?;
-    fields.finish()?;
+pub(super) async fn agree(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    mut input: BodyInput<SetMarketplaceAgreementRequest>,
+) -> Outcome<MarketplaceStatus> {
+    let SetMarketplaceAgreementRequest { buying, selling, terms } = input.body().await?;
+    let buying = buying.into_value_or_empty();
+    let selling = selling.into_value_or_empty();
     let agrees = buying == Some(true) || selling == Some(true);
     if agrees && terms.as_deref() != Some(TERMS_VERSION) {
         return Err(AdminError::invalid(
@@ -82,18 +102,11 @@ pub(super) async fn agree(State(admin): State<Admin>, who: AdminPrincipal, body:
 pub(super) async fn sign_up(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    body: Body,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(body).await?;
-    let mut text = |field: &str| fields.text(field);
-    let terms = text("terms")?;
-    let email = text("email")?;
-    let name = text("name")?;
-    let id = text("id")?;
-    let code = text("code")?;
-    fields.finish()?;
+    mut input: BodyInput<CreateMarketplaceAccountRequest>,
+) -> Outcome<MarketplaceSignUp> {
+    let CreateMarketplaceAccountRequest { terms, email, name, id, code } = input.body().await?;
     let market = &admin.app.marketplace;
-    let made = match (id, code) {
+    let outcome = match (id, code) {
         (Some(id), Some(code)) => market.verify_email(&id, &code).await.map(SignUpOutcome::Made),
         (None, None) => market.sign_up(&terms.unwrap_or_default(), email.as_deref(), name.as_deref()).await,
         _ => {
@@ -103,33 +116,38 @@ pub(super) async fn sign_up(
             ));
         }
     };
-    match made.map_err(marketplace_error)? {
+    match outcome.map_err(marketplace_error)? {
         SignUpOutcome::WaitsForCode(id) => {
-            Ok(json(StatusCode::ACCEPTED, &value!({ "account": false, "waits_for_code": id })))
+            let pending = MarketplaceSignUp { account: false, waits_for_code: Some(id), settings: None };
+            Ok(Reply::with_status(StatusCode::ACCEPTED, &pending))
         }
         SignUpOutcome::Made(account) => {
             admin.settings.target_keys.store_account(account, who.actor.to_string()).await?;
-            Ok(json(StatusCode::OK, &admin.app.marketplace.status_json()))
+            let MarketplaceStatus { account, settings } = current_status(&admin)?;
+            Ok(Reply::ok(&MarketplaceSignUp { account, waits_for_code: None, settings: Some(settings) }))
         }
     }
 }
 
 /// Rotates the account's API key. The previous key is rejected from then on.
-pub(super) async fn rotate_key(State(admin): State<Admin>, who: AdminPrincipal) -> Result<Response, AdminError> {
+pub(super) async fn rotate_key(
+    State(admin): State<Admin>,
+    who: AdminPrincipal,
+    _: Input,
+) -> Outcome<MarketplaceStatus> {
     let account = admin.app.marketplace.rotate_key().await.map_err(marketplace_error)?;
     admin.settings.target_keys.store_account(account, who.actor.to_string()).await?;
-    Ok(json(StatusCode::OK, &admin.app.marketplace.status_json()))
+    Ok(Reply::ok(&current_status(&admin)?))
 }
 
 /// Sets the suppliers that a key or team can use. An empty list revokes the access.
 pub(super) async fn allow(
     State(admin): State<Admin>,
     PathName(scope): PathName,
-    body: Body,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(body).await?;
-    let suppliers: BTreeSet<String> = fields.texts("external_suppliers")?.into_iter().collect();
-    fields.finish()?;
+    mut input: BodyInput<SetMarketplaceAccessRequest>,
+) -> Outcome<MarketplaceStatus> {
+    let SetMarketplaceAccessRequest { external_suppliers } = input.body().await?;
+    let suppliers: BTreeSet<String> = external_suppliers.into_iter().collect();
     if !scope.starts_with("key:") && !scope.starts_with("team:") {
         return Err(AdminError::invalid("scope", "must be `key:NAME` or `team:NAME`"));
     }
@@ -144,31 +162,39 @@ pub(super) async fn allow(
 pub(super) async fn publish(
     State(admin): State<Admin>,
     PathName(pool): PathName,
-    body: Body,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(body).await?;
-    let mut usd = |field: &str| fields.dollars(field).map(|nano| nano.unwrap_or(0) as f64 / 1e9);
-    let input_usd_per_million = usd("input_usd_per_million")?;
-    let output_usd_per_million = usd("output_usd_per_million")?;
-    let usual = Publication::default();
-    let share = fields.unsigned("share_percent", 100)?.and_then(|share| u8::try_from(share).ok());
-    let publication = Publication {
-        pool: pool.clone(),
+    mut input: BodyInput<PublishMarketplaceModelRequest>,
+) -> Outcome<MarketplaceStatus> {
+    let PublishMarketplaceModelRequest {
         input_usd_per_million,
         output_usd_per_million,
-        region: fields.text("region")?.unwrap_or_default(),
-        share_percent: share.unwrap_or(usual.share_percent),
-        tokens_per_sec: fields.limit("tokens_per_sec")?.unwrap_or(0),
-        reference: fields.text("reference")?.unwrap_or_default(),
+        region,
+        share_percent,
+        tokens_per_sec,
+        reference,
+    } = input.body().await?;
+    let usd = |field: &str, price: Option<Dollars>| {
+        price.map_or(Ok(0), |price| parse_dollars(field, &price)).map(|nano| nano as f64 / 1e9)
     };
-    fields.finish()?;
+    let publication = Publication {
+        pool: pool.clone(),
+        input_usd_per_million: usd("input_usd_per_million", input_usd_per_million)?,
+        output_usd_per_million: usd("output_usd_per_million", output_usd_per_million)?,
+        region: region.unwrap_or_default(),
+        share_percent: share_percent.unwrap_or(Publication::default().share_percent),
+        tokens_per_sec: tokens_per_sec.unwrap_or(0),
+        reference: reference.unwrap_or_default(),
+    };
     if let Some((field, problem)) = admin.app.marketplace.validate_publication(&publication) {
         return Err(AdminError::invalid(field, problem));
     }
     update_agreement(&admin, |it| drop(it.sold.insert(pool.clone(), Some(publication.clone())))).await
 }
 
-pub(super) async fn unpublish(State(admin): State<Admin>, PathName(pool): PathName) -> Result<Response, AdminError> {
+pub(super) async fn unpublish(
+    State(admin): State<Admin>,
+    PathName(pool): PathName,
+    _: Input,
+) -> Outcome<MarketplaceStatus> {
     update_agreement(&admin, |it| drop(it.sold.insert(pool.clone(), None))).await
 }
 
@@ -176,11 +202,21 @@ fn marketplace_error(problem: String) -> AdminError {
     AdminError::Conflict { field: "marketplace".to_owned(), problem }
 }
 
-pub(super) async fn suppliers(State(admin): State<Admin>, PathName(model): PathName) -> Result<Response, AdminError> {
-    let found = admin.app.marketplace.list_suppliers(&model).await.map_err(marketplace_error)?;
-    Ok(json(StatusCode::OK, &value!({ "model": model, "suppliers": found })))
+pub(super) async fn suppliers(
+    State(admin): State<Admin>,
+    PathName(model): PathName,
+    _: Input,
+) -> Outcome<MarketplaceSupplierList> {
+    let suppliers = admin.app.marketplace.list_suppliers(&model).await.map_err(marketplace_error)?;
+    Ok(Reply::ok(&MarketplaceSupplierList { model, suppliers: from_engine(&suppliers.into())? }))
 }
 
-pub(super) async fn spend(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    Ok(json(StatusCode::OK, &admin.app.marketplace.spend_summary().await.map_err(marketplace_error)?))
+/// Returns the marketplace's own report, including any fields that this release does not know.
+pub(super) async fn spend(State(admin): State<Admin>, _: Input) -> Outcome<MarketplaceSpend> {
+    let report = admin.app.marketplace.spend_summary().await.map_err(marketplace_error)?;
+    let spend = serde_json::from_value(report).map_err(|cause| {
+        tracing::warn!(%cause, "failed to parse the marketplace's spend report");
+        marketplace_error("The marketplace returned a spend report in an unexpected format.".to_owned())
+    })?;
+    Ok(Reply::ok(&spend))
 }

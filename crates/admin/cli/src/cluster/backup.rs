@@ -1,10 +1,10 @@
 //! `gateway cluster backup`: writes the ledger and the other data that a cluster needs to a file.
 
 use crate::Context;
-use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::pairs;
 use admin::{BACKUP_ROWS_FILE, SETTING_FILES};
+use admin_api::cluster::members::{self, ClusterBackupQuery};
 use base::atomic_file::{AtomicFile, Durability};
 use gateway_config::encryption;
 use raft::recovery::NewCluster;
@@ -144,17 +144,16 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
     if file.exists() {
         return Err(Failure::Conflict(format!("The file \"{}\" already exists. Choose another path.", file.display())));
     }
-    let answer = context
-        .client
-        .with_min_timeout(BACKUP_TIMEOUT)
-        .stream(Call::get(&["cluster", "backup"]).query("whole", Some(true)))
-        .await?;
-    let cut = |error: reqwest::Error| Failure::Unreachable(format!("The backup download was interrupted: {error}."));
-    let bytes = answer.bytes().await.map_err(cut)?;
+    let request = members::BACKUP.with_query(&ClusterBackupQuery { whole: true });
+    let response = context.client.with_min_timeout(BACKUP_TIMEOUT).stream(request.into()).await?;
+    let interrupted =
+        |error: reqwest::Error| Failure::Unreachable(format!("The backup download was interrupted: {error}."));
+    let bytes = response.bytes().await.map_err(interrupted)?;
     // Decode the backup before accepting it, because a file that cannot be restored is useless.
     let backup = Backup::decode(&bytes)
         .map_err(|why| Failure::Unhealthy(format!("The gateway returned an invalid backup: {why}.")))?;
-    let shown = BackupSummary { is_sealed: passphrase.is_some(), ..BackupSummary::from_backup(file, &bytes, &backup)? };
+    let summary =
+        BackupSummary { is_sealed: passphrase.is_some(), ..BackupSummary::from_backup(file, &bytes, &backup)? };
     let bytes = match &passphrase {
         Some(passphrase) => encryption::encrypt_with_passphrase(passphrase, &bytes),
         None => bytes.to_vec(),
@@ -163,5 +162,5 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
         .mode(0o600)
         .write(bytes)
         .map_err(|error| Failure::file("write", file, &error))?;
-    context.output.show(&shown, BackupSummary::text)
+    context.output.show(&summary, BackupSummary::text)
 }

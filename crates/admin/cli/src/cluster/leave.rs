@@ -1,10 +1,9 @@
 //! `gateway cluster drain` and `fence`: take a running node or a dead node out of service.
 
-use super::{apply_change, show, status};
+use super::{apply_change, render_status, status};
 use crate::Context;
-use crate::client::Call;
 use crate::failure::Failure;
-use admin::ClusterStatus;
+use admin_api::cluster::members::{self, ClusterStatus};
 use base::clock;
 use std::time::Duration;
 
@@ -12,19 +11,17 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn drain(context: &Context, id: u64, undo: bool, wait: Duration) -> Result<(), Failure> {
-    let name = id.to_string();
-    let path = ["cluster", "members", &name, "drain"];
     if undo {
-        return apply_change(context, Call::delete(&path)).await;
+        return apply_change(context, members::UNDRAIN.request().at(id)).await;
     }
-    let mut now: ClusterStatus = context.client.json(Call::put(&path, &serde_json::json!({}))).await?;
+    let mut current = context.client.call(members::DRAIN.request().at(id)).await?;
     let until = clock::boot() + wait;
-    while !is_drained(&now, id) && clock::boot() < until {
+    while !is_drained(&current, id) && clock::boot() < until {
         tokio::time::sleep(POLL_INTERVAL).await;
-        now = status(context).await?;
+        current = status(context).await?;
     }
-    context.output.show(&now, show)?;
-    if wait.is_zero() || is_drained(&now, id) {
+    context.output.show(&current, |status| render_status(status))?;
+    if wait.is_zero() || is_drained(&current, id) {
         return Ok(());
     }
     Err(Failure::Unhealthy(format!(
@@ -46,5 +43,5 @@ pub(super) async fn fence(context: &Context, id: u64) -> Result<(), Failure> {
          requests have stopped, and do not restart it until it can reach the other nodes"
     );
     context.confirm(&what, &name)?;
-    apply_change(context, Call::post(&["cluster", "members", &name, "fence"], &serde_json::json!({}))).await
+    apply_change(context, members::FENCE.request().at(id)).await
 }

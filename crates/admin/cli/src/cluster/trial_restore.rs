@@ -3,10 +3,13 @@
 
 use super::restore::{Rows, format_counts, restore_database, restore_node_data};
 use crate::Context;
-use crate::client::{Call, Client, Endpoints};
+use crate::client::{Client, Endpoints};
 use crate::failure::Failure;
 use crate::output::pairs;
-use admin::{ClusterStatus, SETTING_FILES};
+use admin::SETTING_FILES;
+use admin_api::cluster::members;
+use admin_api::guardrails::rules::{self, Guardrail};
+use admin_api::limits::pools;
 use base::clock;
 use base::format::{duration, plural};
 use raft::Backup;
@@ -69,20 +72,17 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
     let key = store::identity::Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
     let mut process = start(dir.path(), &place, key.expose()).map_err(Failure::io)?;
     let client = wait_until_leader(dir.path(), &place, key.expose(), context.client.timeout(), &mut process).await?;
-    let pools: Vec<Value> = client.pages("pools", || Call::get(&["pools"])).await?;
-    let firewall: Value = client.json(Call::get(&["firewall"])).await?;
-    let all = |list: &Value| list.as_array().map_or(0, Vec::len);
+    let models = client.call(pools::LIST.request()).await?.pools.len();
+    let guardrails = client.call(rules::LIST.request()).await?;
     let keys = backup.files.get(SETTING_FILES[1]).and_then(|file| serde_json::from_slice(file).ok());
     let trial = Trial {
         term: renewed.last.0,
         index: renewed.last.1,
-        models: pools.len(),
+        models,
         database,
-        firewall_rules: firewall["rules"].as_array().into_iter().flatten().filter(|rule| is_enabled(rule)).count(),
-        firewall_in_force: firewall["nodes"]
-            .as_array()
-            .is_some_and(|nodes| nodes.iter().all(|node| node["has_rules"] == true)),
-        target_keys: keys.map_or(0, |keys: Value| all(&keys["keys"])),
+        firewall_rules: guardrails.rules.iter().filter(|rule| is_enabled(rule)).count(),
+        firewall_in_force: guardrails.nodes.iter().all(|node| node.has_rules),
+        target_keys: keys.map_or(0, |file: Value| file["keys"].as_array().map_or(0, Vec::len)),
         ready_after_ms: (clock::boot() - began).as_millis(),
     };
     // The node's data is discarded, so it needs no graceful shutdown.
@@ -91,8 +91,8 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
 }
 
 /// Returns whether a guardrail rule is enabled for any scope.
-fn is_enabled(rule: &Value) -> bool {
-    rule["modes"].as_array().is_some_and(|modes| modes.iter().any(|of| of["mode"] != "disabled"))
+fn is_enabled(rule: &Guardrail) -> bool {
+    rule.modes.iter().any(|scope| scope.mode != "disabled")
 }
 
 /// Starts the node with an ordinary `gatewayd serve`, without any models, providers or webhooks.
@@ -142,11 +142,11 @@ async fn wait_until_leader(
             return Err(ended("failed to start"));
         }
         if let Ok(text) = std::fs::read(place.data_dir.join("ready.json"))
-            && let Ok(said) = serde_json::from_slice::<Value>(&text)
-            && let Some(address) = said["address"].as_str()
+            && let Ok(ready) = serde_json::from_slice::<Value>(&text)
+            && let Some(address) = ready["address"].as_str()
         {
             let client = Client::new(Endpoints::parse(&format!("http://{address}"))?, Some(key.to_owned()), timeout)?;
-            let status: Result<ClusterStatus, Failure> = client.json(Call::get(&["cluster"])).await;
+            let status = client.call(members::STATUS.request()).await;
             if status.is_ok_and(|status| status.leader_id.is_some()) {
                 return Ok(client);
             }

@@ -3,10 +3,9 @@
 
 use super::status;
 use crate::Context;
-use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::{number, table};
-use admin::ClusterStatus;
+use admin_api::cluster::members::{self, ClusterStatus};
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
@@ -22,7 +21,7 @@ pub(crate) enum UpgradeCommand {
 impl UpgradeCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
-            UpgradeCommand::Status => context.output.show(&status(context).await?, show),
+            UpgradeCommand::Status => context.output.show(&status(context).await?, |status| render(status)),
             UpgradeCommand::Finalize => {
                 let status = status(context).await?;
                 let now = status.level;
@@ -34,15 +33,14 @@ impl UpgradeCommand {
                         "finalize",
                     )?;
                 }
-                let nothing = serde_json::json!({});
-                let status: ClusterStatus = context.client.json(Call::post(&["cluster", "upgrade"], &nothing)).await?;
-                context.output.show(&status, show)
+                let status = context.client.call(members::FINALIZE_UPGRADE.request()).await?;
+                context.output.show(&status, |status| render(status))
             }
         }
     }
 }
 
-fn show(status: &ClusterStatus) -> String {
+fn render(status: &ClusterStatus) -> String {
     let lowest = status.nodes.iter().map(|node| node.level).min().flatten();
     let advice = match lowest {
         None => "The upgrade cannot be finalized until every node responds.".to_owned(),
@@ -65,14 +63,14 @@ fn show(status: &ClusterStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use admin::ClusterNode;
+    use admin_api::cluster::members::ClusterNode;
 
     #[test]
     fn the_output_shows_what_can_be_finalized() {
         let node = |level| ClusterNode { level, ..ClusterNode::default() };
         let of = |levels: &[Option<u32>]| {
             let nodes = levels.iter().map(|&level| node(level)).collect();
-            show(&ClusterStatus { level: 1, nodes, ..ClusterStatus::default() })
+            render(&ClusterStatus { level: 1, nodes, ..ClusterStatus::default() })
         };
         assert!(of(&[Some(2), Some(3)]).ends_with("Run `gateway cluster upgrade finalize` to enable level 2."));
         assert!(of(&[Some(2), Some(1)]).ends_with("There is nothing to finalize."));

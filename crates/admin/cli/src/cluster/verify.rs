@@ -2,10 +2,10 @@
 
 use super::health;
 use crate::Context;
-use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::{number, table};
-use admin::{ClusterNode, ClusterStatus};
+use admin_api::Response;
+use admin_api::cluster::members::{self, ClusterNode, ClusterStatus, ClusterStatusQuery};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub(super) async fn verify(context: &Context) -> Result<(), Failure> {
 }
 
 /// Returns the cluster status after every node has checked each row of its ledger.
-async fn fetch_verified_status(context: &Context) -> Result<ClusterStatus, Failure> {
-    context.client.json(Call::get(&["cluster"]).query("thorough", Some(true))).await
+async fn fetch_verified_status(context: &Context) -> Result<Response<ClusterStatus>, Failure> {
+    context.client.call(members::STATUS.with_query(&ClusterStatusQuery { thorough: true })).await
 }
 
 /// Returns whether all responding nodes took their digests at the same index.

@@ -1,6 +1,6 @@
 //! Warnings about expiring certificates and clock skew, which an operator should fix before they stop a node.
 
-use admin::ClusterNode;
+use admin_api::cluster::members::ClusterNode;
 
 /// The clock offset above which a node is unhealthy. Receivers of signed messages, including `quotas.alert_url`,
 /// commonly reject messages that are five minutes old.

@@ -1,0 +1,136 @@
+//! The endpoints for the cluster's event log and its earlier states.
+
+use crate::limits::pools::ModelLimits;
+use crate::models::circuits::CircuitBreaker;
+use crate::{Endpoint, NoBody, NoQuery, Tag, is_false};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+const TAG: Tag =
+    Tag { name: "Event log", description: "Follow changes to the cluster state, and view earlier states." };
+
+/// The maximum number of entries in one response.
+pub const PAGE_SIZE: usize = 500;
+
+/// `GET /events`
+pub const LIST: Endpoint<ListEventsQuery, NoBody, EventPage> =
+    Endpoint::new("get", "/events", TAG, "list_events", "List or follow the cluster's event log").description(
+        "A response contains at most 500 entries. To follow the log, pass each response's `next` as `from`, and set \
+         `wait_ms`.",
+    );
+
+/// `GET /events/{index}`
+pub const STATE_AT: Endpoint<NoQuery, NoBody, PastClusterState> = Endpoint::new(
+    "get",
+    "/events/{index}",
+    TAG,
+    "get_past_cluster_state",
+    "Get the cluster state at a log index or time",
+)
+.description(
+    "The path parameter is a log index or a time, e.g. `1500` or `2026-12-23T09:00:00Z`. The request is rejected if \
+     the responding node's log does not go back that far.",
+);
+
+/// The part of the event log to return.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ListEventsQuery {
+    /// The index of the first entry. The default is the end of the log, minus `last` entries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<u64>,
+    /// The number of recent entries to return if `from` is omitted. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = PAGE_SIZE))]
+    pub last: Option<u64>,
+    /// The maximum time to wait for an entry if there is none yet, in milliseconds. The default is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 30_000))]
+    pub wait_ms: Option<u64>,
+}
+
+/// A page of the event log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct EventPage {
+    /// The entries, in log order.
+    pub events: Vec<EventLogEntry>,
+    /// The value of `from` for the next request, which is valid on any node.
+    pub next: u64,
+}
+
+/// One entry of the event log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct EventLogEntry {
+    /// The entry's index, which is the same on every node.
+    pub index: u64,
+    /// The election term in which the entry was added.
+    pub term: u64,
+    /// The estimated time of the entry. Entries for leader and membership changes have no time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// Whether the entry had no effect, because the leader changed before it was added.
+    #[serde(skip_serializing_if = "is_false")]
+    pub void: bool,
+    /// The entry's operations, in order. Each is an object with its type in `op`, and other fields that depend on the
+    /// type.
+    pub ops: Vec<Value>,
+}
+
+/// The cluster state at an index of the event log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PastClusterState {
+    /// The event log index.
+    pub index: u64,
+    /// The hexadecimal checksum of the state, which is the same on every node.
+    pub digest: String,
+    /// The index of the snapshot from which the state was rebuilt, unless it was rebuilt from the first entry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot_index: Option<u64>,
+    /// The estimated time of the state.
+    pub time: String,
+    /// The models, with their limits and usage.
+    pub pools: Vec<ModelLimits>,
+    /// The nodes and their states.
+    pub nodes: Vec<PastNodeState>,
+    /// The quotas and budgets of at most 1,000 keys, users and teams.
+    pub quotas: Vec<PastQuotaState>,
+    /// Whether `quotas` was truncated.
+    pub more_quotas: bool,
+    /// The circuit breakers that were open or had recorded failures.
+    pub circuits: Vec<CircuitBreaker>,
+    /// The number of revoked keys, users and teams.
+    pub revoked: u64,
+}
+
+/// The state of a node at an index of the event log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PastNodeState {
+    /// The node's ID.
+    pub id: u64,
+    /// The event log index at which the node's process had started.
+    pub incarnation: u64,
+    /// A counter that starts at 1 with the process, and increases each time that the node's reservations expire.
+    pub epoch: u64,
+    /// The node's state: `whole` (in normal service), `draining`, `drained` or `fenced`.
+    pub part: String,
+}
+
+/// The state of a quota or budget at an index of the event log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PastQuotaState {
+    /// The owner, e.g. `key:ID`, `user:ID` or `team:ID`.
+    pub scope: String,
+    /// The name of the quota or budget, e.g. `tokens_per_day`, which determines the unit of the amounts.
+    pub quota: String,
+    /// The amount that was allowed.
+    pub limit: u64,
+    /// The amount that had been used.
+    pub used: u64,
+    /// The amount that was reserved for requests in flight.
+    pub pending: u64,
+}
