@@ -1,5 +1,6 @@
 //! `gateway import`: imports the configuration and data of another gateway.
 
+mod limits;
 mod models;
 mod providers;
 mod report;
@@ -9,14 +10,23 @@ mod tenants;
 mod yaml_limits;
 
 use super::Context;
-use super::client::{Call, Client};
+use super::client::Client;
 use super::failure::Failure;
-use super::output::{cell, table};
+use super::output::{table, text_cell};
+use admin_api::access::keys;
+use admin_api::access::profiles::{self, SetProfileRequest};
+use admin_api::access::sync::{self, MissingKey, SyncKey, SyncRequest, SyncResult, SyncStep};
+use admin_api::models::config::{self, ApplyConfigRequest, ConfigOutcome};
+use admin_api::spend::external_usage::{
+    self, ExternalSpendResult, ExternalUsage, ImportUsageRequest, RecordExternalSpendRequest,
+};
+use admin_api::spend::prices::{self, ModelPrice, PriceInput, SetPriceRequest};
+use admin_api::{LimitsUpdate, Patch, Response, Row};
 use base::format::plural;
 use clap::{Args, Subcommand};
 use models::Models;
 use report::ImportReport;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use source::Source;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,6 +36,8 @@ use tenants::Tenants;
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for the import, which writes thousands of users in one transaction.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
+/// The name under which the gateway records the origin of imported data.
+const ORIGIN: &str = "litellm";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
@@ -69,33 +81,32 @@ impl LitellmArgs {
         if let Some(url) = &database {
             source.read_database(url, self.salt_key.clone()).await?;
         }
-        let mut said = ImportReport::default();
-        let mut models = Models::read(&source, &mut said);
-        let people = Tenants::read(&source, &mut models, &mut said);
+        let mut report = ImportReport::default();
+        let mut models = Models::read(&source, &mut report);
+        let tenants = Tenants::read(&source, &mut models, &mut report);
         if database.is_none() {
-            said.add_manual(
+            report.add_manual(
                 "the proxy",
                 "database_url",
                 "No database URL was found. Add `--database URL` to import teams, users and API keys",
             );
         }
         let client = context.client.with_min_timeout(IMPORT_TIMEOUT);
-        let done = apply_import(&client, &models, &people, self.dry_run).await?;
-        let spent = match self.dry_run {
-            true => json!({ "counted": people.spent.len() }),
-            false => client.json(Call::put(&["spent-elsewhere"], &json!({ "rows": people.spent }))).await?,
+        let result = apply_import(&client, &models, &tenants, self.dry_run).await?;
+        let spent = if self.dry_run {
+            json!({ "counted": tenants.spent.len() })
+        } else {
+            let spent = record_spend(&client, &tenants).await?;
+            let usage = ImportUsageRequest { from: ORIGIN.to_owned(), rows: daily_usage(&source) };
+            client.call(external_usage::IMPORT_USAGE.with_body(&usage)).await?;
+            spent.json().clone()
         };
-        if !self.dry_run {
-            client
-                .json::<Value>(Call::put(
-                    &["used-elsewhere"],
-                    &json!({ "from": "litellm", "rows": daily_usage(&source) }),
-                ))
-                .await?;
-        }
-        let all = json!({ "verdicts": said, "models": done.models, "people": done.people, "spent": spent, "dry_run": self.dry_run });
-        context.output.show(&all, |_| text(&said, &done, self.dry_run))?;
-        let refused = done.people["refused"].as_u64().unwrap_or(0);
+        let output = json!({
+            "verdicts": report, "models": result.models_json(), "people": result.tenants_json(), "spent": spent,
+            "dry_run": self.dry_run,
+        });
+        context.output.show(&output, |_| text(&report, &result, self.dry_run))?;
+        let refused = result.tenants.as_ref().map_or(0, |tenants| tenants.refused);
         if refused > 0 {
             return Err(Failure::Refused(format!(
                 "No teams, users or API keys were imported because {} failed validation. Fix the errors listed \
@@ -115,88 +126,148 @@ impl LitellmArgs {
 
 /// The changes that were applied, or that a dry run would apply.
 struct ImportResult {
-    models: Value,
-    people: Value,
+    models: Response<ConfigOutcome>,
+    /// The imported models that have no price. A dry run does not determine them.
+    without_price: Option<Vec<String>>,
+    /// The result for teams, users and keys, or `None` if LiteLLM has no keys.
+    tenants: Option<Response<SyncResult>>,
+    /// The keys that were deleted in LiteLLM. The final sync does not list them, because they are revoked before it.
+    missing_keys: Vec<MissingKey>,
+}
+
+impl ImportResult {
+    fn models_json(&self) -> Value {
+        let mut json = self.models.json().clone();
+        if let Some(models) = &self.without_price {
+            json["without_price"] = json!(models);
+        }
+        json
+    }
+
+    fn tenants_json(&self) -> Value {
+        let Some(tenants) = &self.tenants else { return json!({}) };
+        let mut json = tenants.json().clone();
+        json["missing_keys"] = json!(self.missing_keys);
+        json
+    }
 }
 
 async fn apply_import(
     client: &Client,
     models: &Models,
-    people: &Tenants,
+    tenants: &Tenants,
     dry_run: bool,
 ) -> Result<ImportResult, Failure> {
-    // Keep the entries that others have added.
-    let now: Value = client.json(Call::get(&["config"])).await?;
-    let with = |part: &str, ours: Map<String, Value>| {
-        let mut all = now[part].as_object().cloned().unwrap_or_default();
-        all.extend(ours);
-        all
-    };
-    let tables = models.tables.iter().map(|(name, table)| (name.clone(), table.clone().into())).collect();
-    let aliases = models.aliases.iter().map(|(alias, model)| (alias.clone(), model.as_str().into())).collect();
-    let body = json!({ "models": with("models", tables), "aliases": with("aliases", aliases), "version": now["version"], "dry_run": dry_run });
-    let mut changed: Value = client.json(Call::put(&["config"], &body)).await?;
+    let outcome = import_models(client, models, dry_run).await?;
+    let mut result = ImportResult { models: outcome, without_price: None, tenants: None, missing_keys: Vec::new() };
     if !dry_run {
-        let known: Value = client.json(Call::get(&["prices"])).await?;
-        for (model, price) in &models.prices {
-            let is_same = |row: &&Value| {
-                row["model"] == **model
-                    && price.as_object().into_iter().flatten().all(|(field, value)| row[field] == *value)
-            };
-            if known["prices"].as_array().into_iter().flatten().find(is_same).is_none() {
-                client.json::<Value>(Call::put(&["prices", model], price)).await?;
-            }
-        }
-        let known: Value = client.json(Call::get(&["prices"])).await?;
-        let without_price = known["without_price"].as_array().into_iter().flatten();
-        changed["without_price"] =
-            without_price.filter(|model| models.tables.contains_key(&cell(model))).cloned().collect();
-        for (name, limits) in &people.profiles {
-            client.json::<Value>(Call::put(&["profiles", name], limits)).await?;
+        result.without_price = Some(import_prices(client, models).await?);
+        for (name, limits) in &tenants.profiles {
+            let profile = SetProfileRequest { allowed_ips: Patch::Keep, limits: limits.clone() };
+            client.call(profiles::SET.with_body(&profile).at(name)).await?;
         }
     }
-    let keys = people.keys.iter().map(|key| inline_profile(key, people, dry_run)).collect::<Vec<_>>();
-    let body = |dry_run: bool| json!({ "from": "litellm", "teams": people.teams, "users": people.users, "keys": keys, "dry_run": dry_run });
-    if people.keys.is_empty() {
-        return Ok(ImportResult { models: changed, people: json!({}) });
+    if tenants.keys.is_empty() {
+        return Ok(result);
     }
-    let mut planned: Value = client.json(Call::put(&["people"], &body(true))).await?;
-    if dry_run || planned["refused"].as_u64() > Some(0) {
-        return Ok(ImportResult { models: changed, people: planned });
+    let request = SyncRequest {
+        from: Some(ORIGIN.to_owned()),
+        teams: tenants.teams.iter().cloned().map(Row::from).collect(),
+        users: tenants.users.iter().cloned().map(Row::from).collect(),
+        keys: tenants.keys.iter().map(|key| inline_profile(key, tenants, dry_run).into()).collect(),
+        suspend_missing: false,
+        dry_run: true,
+    };
+    let plan = client.call(sync::SYNC.with_body(&request)).await?;
+    result.missing_keys.clone_from(&plan.missing_keys);
+    if dry_run || plan.refused > 0 {
+        return Ok(ImportResult { tenants: Some(plan), ..result });
     }
     // Revoke keys that were deleted in LiteLLM, because a replacement key may reuse the name.
-    for gone in planned["missing_keys"].as_array().into_iter().flatten() {
-        client.json::<Value>(Call::delete(&["keys", gone["id"].as_str().unwrap_or_default()])).await?;
+    for key in &plan.missing_keys {
+        client.call(keys::REVOKE.request().at(&key.id)).await?;
     }
-    let missing = planned["missing_keys"].take();
-    let mut done: Value = client.json(Call::put(&["people"], &body(false))).await?;
-    done["missing_keys"] = missing;
-    Ok(ImportResult { models: changed, people: done })
+    let applied = client.call(sync::SYNC.with_body(&SyncRequest { dry_run: false, ..request })).await?;
+    Ok(ImportResult { tenants: Some(applied), ..result })
+}
+
+/// Adds the imported models and aliases to the existing ones.
+async fn import_models(client: &Client, models: &Models, dry_run: bool) -> Result<Response<ConfigOutcome>, Failure> {
+    let mut current = client.call(config::EXPORT.request()).await?.into_inner();
+    current.models.extend(models.tables.clone());
+    current.aliases.extend(models.aliases.clone());
+    let request = ApplyConfigRequest {
+        models: current.models.into_iter().map(|(name, table)| (name, table.into())).collect(),
+        aliases: current.aliases.into_iter().map(|(alias, model)| (alias, model.into())).collect(),
+        dry_run,
+        version: Some(current.version),
+    };
+    client.call(config::APPLY.with_body(&request)).await
+}
+
+/// Sets the prices that the gateway does not have yet. Returns the imported models that still have no price.
+async fn import_prices(client: &Client, models: &Models) -> Result<Vec<String>, Failure> {
+    let existing = client.call(prices::LIST.request()).await?;
+    for (model, price) in &models.prices {
+        if !existing.prices.iter().any(|existing| existing.model == *model && is_same_price(existing, price)) {
+            let request = SetPriceRequest { price: price.clone(), from: None, dry_run: false };
+            client.call(prices::SET.with_body(&request).at(model)).await?;
+        }
+    }
+    let without_price = client.call(prices::LIST.request()).await?.into_inner().without_price;
+    Ok(without_price.into_iter().filter(|model| models.tables.contains_key(model)).collect())
+}
+
+/// Returns whether an existing price matches every part that an imported price specifies.
+fn is_same_price(existing: &ModelPrice, imported: &PriceInput) -> bool {
+    let parts = [
+        (Some(existing.input_nano_usd_per_1k), imported.input_nano_usd_per_1k),
+        (Some(existing.output_nano_usd_per_1k), imported.output_nano_usd_per_1k),
+        (Some(existing.cached_input_nano_usd_per_1k), imported.cached_input_nano_usd_per_1k),
+        (existing.cache_write_nano_usd_per_1k, imported.cache_write_nano_usd_per_1k),
+    ];
+    parts.into_iter().all(|(existing, imported)| imported.is_none() || existing == imported)
 }
 
 /// Inlines a key's profile for a dry run, in which the profile does not exist yet.
-fn inline_profile(key: &Value, people: &Tenants, dry_run: bool) -> Value {
+fn inline_profile(key: &SyncKey, tenants: &Tenants, dry_run: bool) -> SyncKey {
     let mut key = key.clone();
-    let profile = key["profile"].as_str().and_then(|name| people.profiles.get(name)).filter(|_| dry_run).cloned();
-    if let (Some(profile), Some(fields)) = (profile, key.as_object_mut()) {
-        fields.remove("profile");
-        fields.extend(profile);
+    let settings = &mut key.settings;
+    if dry_run
+        && let Patch::Set(name) = &settings.profile
+        && let Some(profile) = tenants.profiles.get(name)
+    {
+        let soft_quotas = settings.limits.soft_quotas.clone();
+        settings.limits = LimitsUpdate { soft_quotas, ..limits::merge(profile, &settings.limits) };
+        settings.profile = Patch::Keep;
     }
     key
 }
 
 /// Returns the daily usage that LiteLLM recorded.
-fn daily_usage(source: &Source) -> Vec<Value> {
+fn daily_usage(source: &Source) -> Vec<ExternalUsage> {
     let rows = source.rows("LiteLLM_DailyUserSpend").iter().filter(|row| row["api_requests"].as_u64() > Some(0));
     let day = |row: &Value| {
         let model = row["model_group"].as_str().filter(|name| !name.is_empty()).or_else(|| row["model"].as_str());
-        json!({
-            "day": row["date"], "sha256": row["api_key"], "model": model.unwrap_or("unknown"), "calls": row["api_requests"],
-            "failed": row["failed_requests"], "input_tokens": row["prompt_tokens"], "output_tokens": row["completion_tokens"],
-            "cost_nano_usd": (row["spend"].as_f64().unwrap_or(0.0).max(0.0) * 1e9).round() as u64,
-        })
+        let count = |column: &str| row[column].as_u64().unwrap_or(0);
+        ExternalUsage {
+            day: row["date"].as_str().unwrap_or_default().to_owned(),
+            sha256: row["api_key"].as_str().map(str::to_owned),
+            model: Some(model.unwrap_or("unknown").to_owned()),
+            calls: count("api_requests"),
+            failed: count("failed_requests"),
+            input_tokens: count("prompt_tokens"),
+            output_tokens: count("completion_tokens"),
+            cost_nano_usd: (row["spend"].as_f64().unwrap_or(0.0).max(0.0) * 1e9).round() as u64,
+        }
     };
     rows.map(day).collect()
+}
+
+/// Counts the spend in LiteLLM against the gateway's budgets.
+async fn record_spend(client: &Client, tenants: &Tenants) -> Result<Response<ExternalSpendResult>, Failure> {
+    let request = RecordExternalSpendRequest { rows: tenants.spent.iter().cloned().map(Row::from).collect() };
+    client.call(external_usage::RECORD_SPEND.with_body(&request)).await
 }
 
 /// Reads spend from LiteLLM every minute and counts it against the gateway's budgets.
@@ -213,15 +284,15 @@ async fn sync_spend(
         let read = async {
             let mut source = Source::from_file(file)?;
             source.read_database(url, salt.clone()).await?;
-            let mut said = ImportReport::default();
+            let mut report = ImportReport::default();
             let mut models = Models::default();
-            let people = Tenants::read(&source, &mut models, &mut said);
+            let tenants = Tenants::read(&source, &mut models, &mut report);
             let client = context.client.with_min_timeout(IMPORT_TIMEOUT);
-            client.json::<Value>(Call::put(&["spent-elsewhere"], &json!({ "rows": people.spent }))).await
+            record_spend(&client, &tenants).await
         };
         match read.await {
-            Ok(spent) if spent["counted"].as_u64() > Some(0) => {
-                let budgets = plural(spent["counted"].as_u64().unwrap_or(0), "budget");
+            Ok(spent) if spent.counted > 0 => {
+                let budgets = plural(spent.counted, "budget");
                 context.output.progress(&format!("Synced new LiteLLM spend for {budgets}."))?;
             }
             Ok(_) => {}
@@ -232,38 +303,32 @@ async fn sync_spend(
     }
 }
 
-fn text(said: &ImportReport, done: &ImportResult, dry_run: bool) -> String {
-    let mut parts = vec![said.render()];
-    let changes = done.models["changes"].as_array().map_or(0, Vec::len);
-    let count = |name: &str| done.people[name].as_u64().unwrap_or(0);
-    let refused = done.people["steps"].as_array().into_iter().flatten().filter(|step| step["did"] == "refuse");
-    let refused: Vec<[String; 3]> =
-        refused.map(|step| [cell(&step["kind"]), cell(&step["name"]), cell(&step["why"])]).collect();
-    if !refused.is_empty() {
-        parts.push(table(&["TYPE", "NAME", "ERROR"], refused));
+fn text(report: &ImportReport, result: &ImportResult, dry_run: bool) -> String {
+    let mut parts = vec![report.render()];
+    let no_tenants = SyncResult::default();
+    let tenants = result.tenants.as_deref().unwrap_or(&no_tenants);
+    let row =
+        |step: &SyncStep| [Some(step.kind.as_str()), Some(step.name.as_str()), step.why.as_deref()].map(text_cell);
+    let rejected: Vec<_> = tenants.steps.iter().filter(|step| step.did == "refuse").map(row).collect();
+    if !rejected.is_empty() {
+        parts.push(table(&["TYPE", "NAME", "ERROR"], rejected));
     }
-    let skipped = done.people["skipped"].as_array().into_iter().flatten();
-    let skipped: Vec<[String; 3]> =
-        skipped.map(|step| ["kind", "name", "why"].map(|field| cell(&step[field]))).collect();
-    if !skipped.is_empty() {
-        parts.push(table(&["TYPE", "NAME", "REASON SKIPPED"], skipped));
+    if !tenants.skipped.is_empty() {
+        parts.push(table(&["TYPE", "NAME", "REASON SKIPPED"], tenants.skipped.iter().map(row)));
     }
-    let gone = done.people["missing_keys"].as_array().map_or(0, Vec::len);
-    let gone = if gone > 0 {
-        format!(", {} revoked (deleted in LiteLLM)", plural(gone as u64, "API key"))
-    } else {
-        String::new()
+    let revoked = match result.missing_keys.len() {
+        0 => String::new(),
+        count => format!(", {} revoked (deleted in LiteLLM)", plural(count as u64, "API key")),
     };
-    let sums = format!(
-        "Models and aliases: {}\nTeams, users and API keys: {} created, {} updated, {} unchanged, {} rejected{gone}",
-        plural(changes as u64, "change"),
-        count("made"),
-        count("changed"),
-        count("same"),
-        count("refused")
-    );
-    parts.push(sums);
-    let unpriced: Vec<_> = done.models["without_price"].as_array().into_iter().flatten().map(cell).collect();
+    parts.push(format!(
+        "Models and aliases: {}\nTeams, users and API keys: {} created, {} updated, {} unchanged, {} rejected{revoked}",
+        plural(result.models.changes.len() as u64, "change"),
+        tenants.made,
+        tenants.changed,
+        tenants.same,
+        tenants.refused
+    ));
+    let unpriced: Vec<_> = result.without_price.iter().flatten().map(|model| text_cell(model.as_str())).collect();
     if !unpriced.is_empty() {
         parts.push(format!(
             "These models have no price, so budgets do not limit them: {}.\nRun `gateway model price import FILE` \

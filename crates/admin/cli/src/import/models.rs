@@ -4,6 +4,7 @@
 use super::providers::{Destination, SkipReason, destination};
 use super::report::ImportReport;
 use super::source::Source;
+use admin_api::spend::prices::PriceInput;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -28,8 +29,8 @@ pub(super) struct Models {
     /// The `provider.local` tables, by model name.
     pub(super) tables: BTreeMap<String, Map<String, Value>>,
     pub(super) aliases: BTreeMap<String, String>,
-    /// The proxy's custom prices, in the format of the prices route.
-    pub(super) prices: BTreeMap<String, Value>,
+    /// The proxy's custom prices, by model name.
+    pub(super) prices: BTreeMap<String, PriceInput>,
     /// The models in each access group. A key can list a group in place of its models.
     pub(super) groups: BTreeMap<String, Vec<String>>,
 }
@@ -41,18 +42,18 @@ struct Deployment {
 }
 
 impl Models {
-    pub(super) fn read(source: &Source, said: &mut ImportReport) -> Self {
+    pub(super) fn read(source: &Source, report: &mut ImportReport) -> Self {
         let mut models = Self::default();
-        for (name, deployments) in deployments(source, said) {
+        for (name, deployments) in deployments(source, report) {
             let mut targets = Vec::new();
             for (at, deployment) in deployments.iter().enumerate() {
                 let of = format!("model {name}");
-                models.price(&name, deployment, &of, said);
+                models.price(&name, deployment, &of, report);
                 for group in texts(deployment.info.get("access_groups").unwrap_or(&Value::Null)) {
                     let members = models.groups.entry(group).or_default();
                     members.extend((!members.contains(&name)).then(|| name.clone()));
                 }
-                if let Some(mut target) = target(source, deployment, (&of, &name), said) {
+                if let Some(mut target) = target(source, deployment, (&of, &name), report) {
                     let id = deployment.info.get("id").and_then(Value::as_str);
                     let id = id.map_or_else(|| format!("{name}-{}", at + 1), str::to_owned);
                     target.insert("name".to_owned(), id.into());
@@ -81,9 +82,9 @@ impl Models {
             };
             models.tables.insert(name, table);
         }
-        models.import_fallbacks(source, said);
-        models.import_aliases(source, said);
-        settings(source, said);
+        models.import_fallbacks(source, report);
+        models.import_aliases(source, report);
+        settings(source, report);
         models
     }
 
@@ -100,7 +101,7 @@ impl Models {
         allowed
     }
 
-    fn price(&mut self, name: &str, deployment: &Deployment, of: &str, said: &mut ImportReport) {
+    fn price(&mut self, name: &str, deployment: &Deployment, of: &str, report: &mut ImportReport) {
         // A price in the deployment's parameters takes precedence over one in its model info.
         let cost = |field: &str| {
             [&deployment.params, &deployment.info].into_iter().find_map(|table| table.get(field)?.as_f64())
@@ -109,19 +110,17 @@ impl Models {
         let input = cost("input_cost_per_token");
         let output = cost("output_cost_per_token");
         let (Some(input), Some(output)) = (input, output) else { return };
-        let mut price = json!({ "input_nano_usd_per_1k": per_1k(input), "output_nano_usd_per_1k": per_1k(output) });
-        for (there, here) in [
-            ("cache_read_input_token_cost", "cached_input_nano_usd_per_1k"),
-            ("cache_creation_input_token_cost", "cache_write_nano_usd_per_1k"),
-        ] {
-            if let Some(cost) = cost(there) {
-                price[here] = per_1k(cost).into();
-            }
-        }
+        let price = PriceInput {
+            input_nano_usd_per_1k: Some(per_1k(input)),
+            output_nano_usd_per_1k: Some(per_1k(output)),
+            cached_input_nano_usd_per_1k: cost("cache_read_input_token_cost").map(per_1k),
+            cache_write_nano_usd_per_1k: cost("cache_creation_input_token_cost").map(per_1k),
+            ..PriceInput::default()
+        };
         let known = self.prices.entry(name.to_owned()).or_insert_with(|| price.clone());
         match *known == price {
-            true => said.add_exact(of, "input_cost_per_token", "Imported as the model's price"),
-            false => said.add_approximate(
+            true => report.add_exact(of, "input_cost_per_token", "Imported as the model's price"),
+            false => report.add_approximate(
                 of,
                 "input_cost_per_token",
                 "Each model has a single price, so the price of the first deployment is used",
@@ -129,7 +128,7 @@ impl Models {
         }
     }
 
-    fn import_fallbacks(&mut self, source: &Source, said: &mut ImportReport) {
+    fn import_fallbacks(&mut self, source: &Source, report: &mut ImportReport) {
         let router = source.section("router_settings");
         let settings = source.section("litellm_settings");
         let lists = |field: &str| {
@@ -149,12 +148,12 @@ impl Models {
                 own.get(name).unwrap_or(&of_all).iter().filter(|other| served.contains(other) && *other != name);
             let others: Vec<&String> = others.collect();
             if !others.is_empty() {
-                said.add_exact(&of, "fallbacks", "fallback");
+                report.add_exact(&of, "fallbacks", "fallback");
                 table.insert("fallback".to_owned(), json!(others));
             }
             if let Some(other) = long.get(name).and_then(|others| others.first()).filter(|other| served.contains(other))
             {
-                said.add_approximate(
+                report.add_approximate(
                     &of,
                     "context_window_fallbacks",
                     format!(
@@ -167,7 +166,7 @@ impl Models {
             }
         }
         if router.contains_key("content_policy_fallbacks") {
-            said.add_skipped(
+            report.add_skipped(
                 "the proxy",
                 "content_policy_fallbacks",
                 "Not supported. A provider's content policy error is returned to the client",
@@ -175,19 +174,19 @@ impl Models {
         }
     }
 
-    fn import_aliases(&mut self, source: &Source, said: &mut ImportReport) {
+    fn import_aliases(&mut self, source: &Source, report: &mut ImportReport) {
         let router = source.section("router_settings");
         for (alias, model) in router.get("model_group_alias").and_then(Value::as_object).into_iter().flatten() {
             let model = model.as_str().or_else(|| model["model"].as_str()).unwrap_or_default();
-            self.alias("the proxy", alias, model, said);
+            self.alias("the proxy", alias, model, report);
         }
     }
 
     /// Imports a model alias, such as one that belongs to a team or key. Returns whether the alias was added.
-    pub(super) fn alias(&mut self, of: &str, alias: &str, model: &str, said: &mut ImportReport) -> bool {
+    pub(super) fn alias(&mut self, of: &str, alias: &str, model: &str, report: &mut ImportReport) -> bool {
         let is_taken = self.tables.contains_key(alias) || self.aliases.get(alias).is_some_and(|known| known != model);
         if is_taken || !self.tables.contains_key(model) {
-            said.add_manual(
+            report.add_manual(
                 of,
                 "aliases",
                 format!(
@@ -199,8 +198,8 @@ impl Models {
         }
         self.aliases.insert(alias.to_owned(), model.to_owned());
         match of {
-            "the proxy" => said.add_exact(of, "model_group_alias", "aliases"),
-            _ => said.add_approximate(
+            "the proxy" => report.add_exact(of, "model_group_alias", "aliases"),
+            _ => report.add_approximate(
                 of,
                 "aliases",
                 format!("Alias \"{alias}\" for \"{model}\" is global, so everyone with access to the model can use it"),
@@ -211,7 +210,7 @@ impl Models {
 }
 
 /// Returns all deployments from the proxy's file and admin UI, grouped by model.
-fn deployments(source: &Source, said: &mut ImportReport) -> BTreeMap<String, Vec<Deployment>> {
+fn deployments(source: &Source, report: &mut ImportReport) -> BTreeMap<String, Vec<Deployment>> {
     let mut all: BTreeMap<String, Vec<Deployment>> = BTreeMap::new();
     let table = |value: &Value| value.as_object().cloned().unwrap_or_default();
     for one in source.file.get("model_list").and_then(Value::as_array).into_iter().flatten() {
@@ -222,7 +221,7 @@ fn deployments(source: &Source, said: &mut ImportReport) -> BTreeMap<String, Vec
         let name = row["model_name"].as_str().unwrap_or_default();
         let of = format!("model {name}");
         if row["blocked"] == true {
-            said.add_skipped(&of, "blocked", "The model is blocked in LiteLLM");
+            report.add_skipped(&of, "blocked", "The model is blocked in LiteLLM");
             continue;
         }
         let Some(params) = decrypt_table(source, &row["litellm_params"]) else {
@@ -231,7 +230,7 @@ fn deployments(source: &Source, said: &mut ImportReport) -> BTreeMap<String, Vec
             } else {
                 "The deployment is encrypted"
             };
-            said.add_manual(
+            report.add_manual(
                 &of,
                 "litellm_params",
                 format!(
@@ -293,30 +292,30 @@ fn target(
     source: &Source,
     deployment: &Deployment,
     (of, label): (&str, &str),
-    said: &mut ImportReport,
+    report: &mut ImportReport,
 ) -> Option<Map<String, Value>> {
     let resolved = effective_params(source, deployment)
         .and_then(|params| destination(source, &params, label).map(|destination| (params, destination)));
     let (params, Destination { provider, model, url, note }) = match resolved {
         Ok(resolved) => resolved,
         Err(SkipReason { field, reason }) => {
-            said.add_manual(of, field, format!("Not imported. {reason}"));
+            report.add_manual(of, field, format!("Not imported. {reason}"));
             return None;
         }
     };
     if let Some(note) = note {
-        said.add_approximate(of, "api_base", note);
+        report.add_approximate(of, "api_base", note);
     }
     if provider.name == "azure" {
         let command = format!("gateway model test {}", store::format::shell_quote(label));
-        said.add_approximate(
+        report.add_approximate(
             of,
             "api_version",
             format!("Azure's `v1` endpoint needs no API version. Run `{command}` to check it"),
         );
     }
     let dialect = provider.dialect();
-    said.add_exact(of, "model", format!("Uses the {dialect} API format"));
+    report.add_exact(of, "model", format!("Uses the {dialect} API format"));
     let mut target = Map::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
     // Without `upstream_model`, a wildcard model requests the name that matched the wildcard.
     if model != label {
@@ -327,13 +326,13 @@ fn target(
     match key {
         Ok(key) if key.is_empty() => {}
         Ok(key) => {
-            said.add_exact(of, "api_key", "Stored encrypted and never displayed");
+            report.add_exact(of, "api_key", "Stored encrypted and never displayed");
             target.insert("api_key".to_owned(), key.into());
         }
         Err(variable) => {
             let name = deployment.info.get("id").and_then(Value::as_str).unwrap_or(label);
             let name = store::format::shell_quote(name);
-            said.add_manual(
+            report.add_manual(
                 of,
                 "api_key",
                 format!(
@@ -342,12 +341,12 @@ fn target(
             );
         }
     }
-    import_limits(&params, &mut target, of, said);
+    import_limits(&params, &mut target, of, report);
     Some(target)
 }
 
 /// Imports a deployment's limits and timeouts.
-fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &str, said: &mut ImportReport) {
+fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &str, report: &mut ImportReport) {
     for (there, value) in params {
         let number = value.as_f64().unwrap_or(0.0);
         let here = match there.as_str() {
@@ -367,13 +366,13 @@ fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, o
             name if name.contains("_cost") => continue,
             name if LITELLM_ONLY_PARAMS.contains(&name) => {
                 if !matches!(value, Value::Bool(false)) && name != "litellm_credential_name" {
-                    said.add_skipped(of, name, "Not needed. The gateway uses its own retry and failover settings");
+                    report.add_skipped(of, name, "Not needed. The gateway uses its own retry and failover settings");
                 }
                 continue;
             }
             name => {
                 if !value.is_null() && *value != Value::Bool(false) {
-                    said.add_skipped(
+                    report.add_skipped(
                         of,
                         name,
                         "No equivalent setting. Clients can send this parameter with each request",
@@ -383,14 +382,14 @@ fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, o
             }
         };
         if here.1 >= 1.0 {
-            said.add_exact(of, there, here.0);
+            report.add_exact(of, there, here.0);
             target.insert(here.0.to_owned(), (here.1.round() as u64).into());
         }
     }
 }
 
 /// Reports the proxy-wide settings.
-fn settings(source: &Source, said: &mut ImportReport) {
+fn settings(source: &Source, report: &mut ImportReport) {
     for (section, field, here) in [
         (
             "litellm_settings",
@@ -416,7 +415,7 @@ fn settings(source: &Source, said: &mut ImportReport) {
         ("general_settings", "alerting", "Set `quotas.alert_url` to your webhook. See docs/observability/alerts.md"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
-            said.add_manual("the proxy", field, here);
+            report.add_manual("the proxy", field, here);
         }
     }
     for (section, field, here) in [
@@ -438,7 +437,7 @@ fn settings(source: &Source, said: &mut ImportReport) {
         ("litellm_settings", "cache", "Enable response caching for a team or API key with `gateway cache on`"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
-            said.add_skipped("the proxy", field, here);
+            report.add_skipped("the proxy", field, here);
         }
     }
 }

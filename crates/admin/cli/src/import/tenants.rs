@@ -1,9 +1,13 @@
 //! Converts a LiteLLM proxy's teams, users and keys to the format of `PUT /people`, and collects their spend.
 
+use super::limits::{self, BudgetPeriod, to_nano_usd};
 use super::models::{Models, texts};
 use super::report::ImportReport;
 use super::source::Source;
-use serde_json::{Map, Value, json};
+use admin_api::access::sync::{PreviousSecret, SyncKey, SyncKeySecrets, SyncTeam, SyncUser};
+use admin_api::spend::external_usage::ExternalSpend;
+use admin_api::{LimitsUpdate, Patch};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The rows that are not real users: the proxy-wide budget and the master key.
@@ -15,35 +19,13 @@ const NAME_CHARS_MAX: usize = 64;
 /// The teams, users and keys of the proxy.
 #[derive(Debug, Default)]
 pub(super) struct Tenants {
-    pub(super) teams: Vec<Value>,
-    pub(super) users: Vec<Value>,
-    pub(super) keys: Vec<Value>,
+    pub(super) teams: Vec<SyncTeam>,
+    pub(super) users: Vec<SyncUser>,
+    pub(super) keys: Vec<SyncKey>,
     /// The shared limits, by profile name.
-    pub(super) profiles: BTreeMap<String, Map<String, Value>>,
-    /// The spend against each budget: `scope`, `quota`, `period` and `nano_usd`.
-    pub(super) spent: Vec<Value>,
-}
-
-/// Returns the budget field for a LiteLLM reset period, with a note if the match is inexact.
-fn window(duration: Option<&str>) -> (&'static str, Option<&'static str>) {
-    let Some(duration) = duration.filter(|text| !text.is_empty()) else { return ("budget_total_nano_usd", None) };
-    let (number, unit) = duration.split_at(duration.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(duration.len()));
-    match (number.parse::<u32>().unwrap_or(0), unit) {
-        (1, "h") | (60, "m") => ("budget_hour_nano_usd", None),
-        (1, "d") | (24, "h") => ("budget_day_nano_usd", None),
-        (7, "d") | (1, "w") => ("budget_week_nano_usd", None),
-        (28..=31, "d") | (1, "mo") => ("budget_nano_usd", None),
-        (days, "d") if days < 28 => ("budget_nano_usd", Some("Imported as a monthly budget, which is stricter")),
-        _ => (
-            "budget_total_nano_usd",
-            Some("Imported as a lifetime budget that does not reset. Raise it manually when needed"),
-        ),
-    }
-}
-
-fn to_nano_usd(usd: f64) -> u64 {
-    // A budget of 0 means unlimited in the gateway, but allows no spend in LiteLLM.
-    ((usd * 1e9).round() as u64).max(1)
+    pub(super) profiles: BTreeMap<String, LimitsUpdate>,
+    /// The spend against each budget.
+    pub(super) spent: Vec<ExternalSpend>,
 }
 
 impl Tenants {
@@ -90,33 +72,37 @@ impl Tenants {
         for row in source.rows("LiteLLM_TeamTable") {
             let Some(id) = row["team_id"].as_str() else { continue };
             let name = names.assign(row["team_alias"].as_str().unwrap_or(id), id);
-            let of = format!("team {name}");
+            let subject = format!("team {name}");
             let mut allowed = models.expand_allowed(&texts(&row["models"]));
             let own = row["model_id"].as_i64().and_then(|id| aliases.get(&id)).and_then(|aliases| aliases.as_object());
             for (alias, model) in own.into_iter().flatten() {
-                if models.alias(&of, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
+                if models.alias(&subject, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
                     allowed.push(alias.clone());
                 }
             }
             if !allowed.is_empty() {
-                verdicts.add_approximate(&of, "models", "The team's allowed models are copied to each of its API keys");
+                verdicts.add_approximate(
+                    &subject,
+                    "models",
+                    "The team's allowed models are copied to each of its API keys",
+                );
             }
             teams.insert(id, allowed);
-            let mut team = Map::from_iter([("id".to_owned(), id.into()), ("name".to_owned(), name.as_str().into())]);
-            limits(row, &mut team, &of, verdicts);
-            self.spend(row, &format!("team:{name}"), &team);
+            let mut team = SyncTeam { id: Some(id.to_owned()), name: Some(name.clone()), ..SyncTeam::default() };
+            limits::read(row, &mut team.settings.limits, &subject, verdicts);
+            self.spend(row, &format!("team:{name}"), &team.settings.limits);
             if row["blocked"] == true {
                 verdicts.add_exact(
-                    &of,
+                    &subject,
                     "blocked",
                     "Imported as suspended. Run `gateway team resume` to reactivate the team",
                 );
-                team.insert("suspended".to_owned(), true.into());
+                team.settings.suspended = Some(true);
             }
             if row["metadata"]["cost_centre"].is_string() {
-                verdicts.add_skipped(&of, "metadata", "Teams do not support custom metadata");
+                verdicts.add_skipped(&subject, "metadata", "Teams do not support custom metadata");
             }
-            self.teams.push(team.into());
+            self.teams.push(team);
         }
         teams
     }
@@ -138,17 +124,17 @@ impl Tenants {
                 }),
                 id,
             );
-            let of = format!("user {name}");
-            let mut user = Map::from_iter([("id".to_owned(), id.into()), ("name".to_owned(), name.as_str().into())]);
+            let subject = format!("user {name}");
+            let mut user = SyncUser { id: Some(id.to_owned()), name: Some(name.clone()), ..SyncUser::default() };
             if !email.is_empty() {
-                user.insert("email".to_owned(), email.into());
+                user.settings.email = Patch::Set(email.to_owned());
             }
             let teams = texts(&row["teams"]);
-            assign_team(source, id, &teams, &mut user, &of, verdicts);
-            limits(row, &mut user, &of, verdicts);
+            assign_team(source, id, &teams, &mut user, &subject, verdicts);
+            limits::read(row, &mut user.settings.owner.limits, &subject, verdicts);
             if !row["max_budget"].is_null() {
                 verdicts.add_approximate(
-                    &of,
+                    &subject,
                     "max_budget",
                     "The budget applies to all of the user's API keys, including team keys",
                 );
@@ -159,26 +145,26 @@ impl Tenants {
                 && let Some(budget) = member["budget_id"].as_str().and_then(|id| budgets.get(id))
             {
                 if row["max_budget"].is_null() && teams.len() == 1 {
-                    limits(budget, &mut user, &of, verdicts);
-                    verdicts.add_approximate(&of, "budget as a member", "Imported as the user's own budget");
+                    limits::read(budget, &mut user.settings.owner.limits, &subject, verdicts);
+                    verdicts.add_approximate(&subject, "budget as a member", "Imported as the user's own budget");
                 } else {
                     verdicts.add_manual(
-                        &of,
+                        &subject,
                         "budget as a member",
                         "A user has one budget across all teams. Review it with `gateway quota show`",
                     );
                 }
             }
-            self.spend(row, &format!("user:{name}"), &user);
-            report_role(row, &name, &of, verdicts);
+            self.spend(row, &format!("user:{name}"), &user.settings.owner.limits);
+            report_role(row, &name, &subject, verdicts);
             if !texts(&row["models"]).is_empty() {
                 verdicts.add_approximate(
-                    &of,
+                    &subject,
                     "models",
                     "The user's allowed models are copied to each of their API keys that has no model list",
                 );
             }
-            self.users.push(user.into());
+            self.users.push(user);
         }
     }
 
@@ -194,16 +180,15 @@ impl Tenants {
             .iter()
             .filter_map(|row| Some((row["user_id"].as_str()?, texts(&row["models"]))))
             .collect();
-        let mut earlier: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+        let mut earlier: BTreeMap<&str, Vec<PreviousSecret>> = BTreeMap::new();
         for row in source.rows("LiteLLM_DeprecatedVerificationToken") {
             let until = utc_timestamp(&row["revoke_at"]);
-            let old = json!({ "sha256": row["token"], "until": until });
+            let old = PreviousSecret { sha256: row["token"].as_str().map(str::to_owned), until: Some(until) };
             earlier.entry(row["active_token_id"].as_str().unwrap_or_default()).or_default().push(old);
         }
         let mut names = UniqueNames::default();
         for row in source.rows("LiteLLM_VerificationToken") {
             let Some(hash) = row["token"].as_str().filter(|_| row["team_id"] != DASHBOARD_TEAM) else { continue };
-            let shown = row["key_name"].as_str().unwrap_or("sk-...");
             let name = names.assign(
                 row["key_alias"]
                     .as_str()
@@ -211,36 +196,40 @@ impl Tenants {
                     .unwrap_or(&format!("litellm {}", &hash[..8.min(hash.len())])),
                 hash,
             );
-            let of = format!("key {name}");
-            let mut key = Map::from_iter([
-                ("id".to_owned(), hash.into()),
-                ("sha256".to_owned(), hash.into()),
-                ("shown".to_owned(), shown.into()),
-                ("name".to_owned(), name.as_str().into()),
-            ]);
-            verdicts.add_exact(&of, "token", "The API key keeps working");
+            let subject = format!("key {name}");
+            let secrets = SyncKeySecrets {
+                sha256: Some(hash.to_owned()),
+                shown: Some(row["key_name"].as_str().unwrap_or("sk-...").to_owned()),
+                earlier: earlier.remove(hash).unwrap_or_default(),
+            };
+            let mut key =
+                SyncKey { id: Some(hash.to_owned()), name: Some(name.clone()), secrets, ..SyncKey::default() };
+            verdicts.add_exact(&subject, "token", "The API key keeps working");
             let user = row["user_id"].as_str().filter(|id| !PSEUDO_USERS.contains(id) && people.contains_key(id));
             let team = row["team_id"].as_str().filter(|id| teams.contains_key(id));
-            key.extend(user.map(|user| ("user".to_owned(), user.into())));
-            key.extend(team.map(|team| ("team".to_owned(), team.into())));
+            key.settings.user = Patch::set_if_some(user.map(str::to_owned));
+            key.settings.team = Patch::set_if_some(team.map(str::to_owned));
             let allowed = self.allowed_models(
                 row,
                 (team.and_then(|team| teams.get(team)), user.and_then(|user| people.get(user))),
-                (&of, models),
+                (&subject, models),
                 verdicts,
             );
             if !allowed.is_empty() {
-                key.insert("models".to_owned(), json!(allowed));
+                key.settings.models = Patch::Set(allowed);
             }
-            self.import_key_limits(row, &mut key, (&of, budgets), verdicts);
-            self.spend(row, &format!("key:{name}"), &key);
+            self.import_key_limits(row, &mut key, (&subject, budgets), verdicts);
+            self.spend(row, &format!("key:{name}"), &key.settings.limits);
             self.windows(source, row, (&name, hash), &mut key, verdicts);
-            if let Some(old) = earlier.remove(hash) {
-                verdicts.add_exact(&of, "rotated", "The previous secret stays valid until the same time as in LiteLLM");
-                key.insert("earlier".to_owned(), old.into());
+            if !key.secrets.earlier.is_empty() {
+                verdicts.add_exact(
+                    &subject,
+                    "rotated",
+                    "The previous secret stays valid until the same time as in LiteLLM",
+                );
             }
-            import_key_settings(row, &mut key, &of, verdicts);
-            self.keys.push(key.into());
+            import_key_settings(row, &mut key, &subject, verdicts);
+            self.keys.push(key);
         }
     }
 
@@ -248,27 +237,27 @@ impl Tenants {
     fn allowed_models(
         &self,
         row: &Value,
-        (of_team, of_person): (Option<&Vec<String>>, Option<&Vec<String>>),
-        (of, models): (&str, &mut Models),
+        (team_models, user_models): (Option<&Vec<String>>, Option<&Vec<String>>),
+        (subject, models): (&str, &mut Models),
         verdicts: &mut ImportReport,
     ) -> Vec<String> {
         let none = Vec::new();
         let own = texts(&row["models"]);
         let own: Vec<String> = own.into_iter().filter(|name| name != "all-proxy-models").collect();
-        let of_team = of_team.unwrap_or(&none);
-        let mut allowed = match (own.is_empty() || own.iter().any(|name| name == "all-team-models"), of_team.is_empty())
-        {
-            (true, false) => of_team.clone(),
-            (true, true) => models.expand_allowed(of_person.unwrap_or(&none)),
-            (false, _) => models.expand_allowed(&own),
-        };
+        let team_models = team_models.unwrap_or(&none);
+        let mut allowed =
+            match (own.is_empty() || own.iter().any(|name| name == "all-team-models"), team_models.is_empty()) {
+                (true, false) => team_models.clone(),
+                (true, true) => models.expand_allowed(user_models.unwrap_or(&none)),
+                (false, _) => models.expand_allowed(&own),
+            };
         for (alias, model) in row["aliases"].as_object().into_iter().flatten() {
-            if models.alias(of, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
+            if models.alias(subject, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
                 allowed.push(alias.clone());
             }
         }
         if !allowed.is_empty() {
-            verdicts.add_exact(of, "models", "Imported as the key's allowed models");
+            verdicts.add_exact(subject, "models", "Imported as the key's allowed models");
         }
         allowed
     }
@@ -276,32 +265,32 @@ impl Tenants {
     fn import_key_limits(
         &mut self,
         row: &Value,
-        key: &mut Map<String, Value>,
-        (of, budgets): (&str, &BTreeMap<&str, &Value>),
+        key: &mut SyncKey,
+        (subject, budgets): (&str, &BTreeMap<&str, &Value>),
         verdicts: &mut ImportReport,
     ) {
-        limits(row, key, of, verdicts);
+        limits::read(row, &mut key.settings.limits, subject, verdicts);
         if let Some((id, budget)) = row["budget_id"].as_str().and_then(|id| Some((id, budgets.get(id)?))) {
-            let mut shared = Map::new();
-            limits(budget, &mut shared, of, verdicts);
+            let mut shared = LimitsUpdate::default();
+            limits::read(budget, &mut shared, subject, verdicts);
             // A budget with a custom name is shared, so it becomes a profile.
-            if id.len() < 36 && !shared.is_empty() {
-                verdicts.add_exact(of, "budget_id", "profile");
+            if id.len() < 36 && shared != LimitsUpdate::default() {
+                verdicts.add_exact(subject, "budget_id", "profile");
                 self.profiles.insert(id.to_owned(), shared);
-                key.insert("profile".to_owned(), id.into());
+                key.settings.profile = Patch::Set(id.to_owned());
             } else {
-                shared.into_iter().for_each(|(field, value)| _ = key.entry(field).or_insert(value));
+                key.settings.limits = limits::merge(&key.settings.limits, &shared);
             }
             if let (Some(soft), true) = (budget["soft_budget"].as_f64(), budget["max_budget"].is_null()) {
-                verdicts.add_exact(of, "soft_budget", "Imported as a soft budget, which only warns");
-                key.insert("budget_total_nano_usd".to_owned(), to_nano_usd(soft).into());
-                key.insert("soft_quotas".to_owned(), json!(["budget_total_nano_usd"]));
+                verdicts.add_exact(subject, "soft_budget", "Imported as a soft budget, which only warns");
+                BudgetPeriod::Lifetime.set_budget(&mut key.settings.limits, soft);
+                key.settings.limits.soft_quotas = Patch::Set(vec![BudgetPeriod::Lifetime.budget_name().to_owned()]);
             }
         }
         for field in ["model_rpm_limit", "model_tpm_limit"] {
             if row["metadata"][field].is_object() {
                 verdicts.add_manual(
-                    of,
+                    subject,
                     field,
                     "API keys have no per-model rate limits. Limit the model with `gateway model limits update`",
                 );
@@ -309,7 +298,7 @@ impl Tenants {
         }
         if row["model_max_budget"].as_object().is_some_and(|models| !models.is_empty()) {
             verdicts.add_manual(
-                of,
+                subject,
                 "model_max_budget",
                 "Set it with `gateway quota set key:NAME --models MODEL --budget-usd USD`",
             );
@@ -322,35 +311,43 @@ impl Tenants {
         source: &Source,
         row: &Value,
         (name, hash): (&str, &str),
-        key: &mut Map<String, Value>,
+        key: &mut SyncKey,
         verdicts: &mut ImportReport,
     ) {
         for budget in row["budget_limits"].as_array().into_iter().flatten() {
             let duration = budget["budget_duration"].as_str();
-            let (field, note) = window(duration);
-            let Some(most) = budget["max_budget"].as_f64() else { continue };
-            key.insert(field.to_owned(), to_nano_usd(most).into());
+            let (period, note) = BudgetPeriod::parse(duration);
+            let Some(usd) = budget["max_budget"].as_f64() else { continue };
+            period.set_budget(&mut key.settings.limits, usd);
             match note {
-                None => verdicts.add_exact(&format!("key {name}"), "budget_limits", field),
+                None => verdicts.add_exact(&format!("key {name}"), "budget_limits", period.budget_name()),
                 Some(note) => verdicts.add_approximate(&format!("key {name}"), "budget_limits", note),
             }
             let windows = source.rows("LiteLLM_BudgetWindowSpend").iter();
             let mut same =
                 windows.filter(|row| row["entity_id"] == hash && row["window_duration"].as_str() == duration);
             if let Some(spent) = same.find_map(|row| row["spend"].as_f64()).filter(|spent| *spent > 0.0) {
-                self.spent.push(json!({ "scope": format!("key:{name}"), "quota": field, "period": budget["reset_at"], "nano_usd": to_nano_usd(spent) }));
+                self.spent.push(ExternalSpend {
+                    scope: format!("key:{name}"),
+                    quota: period.budget_name().to_owned(),
+                    period: budget["reset_at"].as_str().map(str::to_owned),
+                    nano_usd: to_nano_usd(spent),
+                });
             }
         }
     }
 
     /// Records the spend against a row's budget.
-    fn spend(&mut self, row: &Value, scope: &str, limits: &Map<String, Value>) {
-        let (field, _) = window(row["budget_duration"].as_str());
+    fn spend(&mut self, row: &Value, scope: &str, budgets: &LimitsUpdate) {
+        let quota = BudgetPeriod::parse(row["budget_duration"].as_str()).0.budget_name();
         let spent = row["spend"].as_f64().filter(|spent| *spent > 0.0 && !row["max_budget"].is_null());
-        if let Some(spent) = spent.filter(|_| limits.contains_key(field)) {
-            let period = row["budget_reset_at"].as_str().unwrap_or_default();
-            self.spent
-                .push(json!({ "scope": scope, "quota": field, "period": period, "nano_usd": to_nano_usd(spent) }));
+        if let Some(spent) = spent.filter(|_| limits::get(budgets, quota).is_some()) {
+            self.spent.push(ExternalSpend {
+                scope: scope.to_owned(),
+                quota: quota.to_owned(),
+                period: Some(row["budget_reset_at"].as_str().unwrap_or_default().to_owned()),
+                nano_usd: to_nano_usd(spent),
+            });
         }
     }
 }
@@ -360,7 +357,7 @@ fn assign_team(
     source: &Source,
     id: &str,
     teams: &[String],
-    user: &mut Map<String, Value>,
+    user: &mut SyncUser,
     subject: &str,
     verdicts: &mut ImportReport,
 ) {
@@ -376,7 +373,7 @@ fn assign_team(
              their team",
         );
     } else if let Some(first) = teams.first() {
-        user.insert("team".to_owned(), first.as_str().into());
+        user.settings.team = Patch::Set(first.clone());
         match teams.len() {
             1 => verdicts.add_exact(subject, "teams", "Imported as the user's team"),
             _ => verdicts.add_approximate(
@@ -410,18 +407,18 @@ fn report_role(row: &Value, name: &str, subject: &str, verdicts: &mut ImportRepo
 }
 
 /// Imports a key's suspension, expiration time, tag and scopes.
-fn import_key_settings(row: &Value, key: &mut Map<String, Value>, subject: &str, verdicts: &mut ImportReport) {
+fn import_key_settings(row: &Value, key: &mut SyncKey, subject: &str, verdicts: &mut ImportReport) {
     if row["blocked"] == true {
         verdicts.add_exact(subject, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
-        key.insert("suspended".to_owned(), true.into());
+        key.settings.suspended = Some(true);
     }
     if !row["expires"].is_null() {
         verdicts.add_exact(subject, "expires", "Imported as the key's expiration time");
-        key.insert("expires_at".to_owned(), utc_timestamp(&row["expires"]).into());
+        key.expires_at = Patch::Set(utc_timestamp(&row["expires"]));
     }
     let tags = texts(&row["metadata"]["tags"]);
     if let Some(first) = tags.first() {
-        key.insert("tag".to_owned(), first.as_str().into());
+        key.settings.tag = Patch::Set(first.clone());
         match tags.len() {
             1 => verdicts.add_exact(subject, "tags", "Imported as the key's tag"),
             _ => verdicts.add_approximate(subject, "tags", "Each request has a single tag, so the first one is used"),
@@ -430,34 +427,7 @@ fn import_key_settings(row: &Value, key: &mut Map<String, Value>, subject: &str,
     let routes = texts(&row["allowed_routes"]);
     if !routes.is_empty() && !routes.iter().any(|route| route.contains("llm_api") || route.contains("chat")) {
         verdicts.add_approximate(subject, "allowed_routes", "The key can only list models");
-        key.insert("scopes".to_owned(), json!(["models"]));
-    }
-}
-
-/// Imports the limit columns that all LiteLLM tables have in common.
-fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, verdicts: &mut ImportReport) {
-    for (there, here) in [
-        ("rpm_limit", "rpm"),
-        ("tpm_limit", "tpm"),
-        ("tpd_limit", "tokens_per_day"),
-        ("max_parallel_requests", "concurrency"),
-    ] {
-        if let Some(most) = row[there].as_u64().filter(|most| *most > 0) {
-            verdicts.add_exact(of, there, here);
-            to.insert(here.to_owned(), most.into());
-            // LiteLLM allows a whole minute's requests in one burst.
-            if here == "rpm" {
-                to.insert("burst_requests".to_owned(), most.into());
-            }
-        }
-    }
-    if let Some(most) = row["max_budget"].as_f64() {
-        let (field, note) = window(row["budget_duration"].as_str());
-        to.insert(field.to_owned(), to_nano_usd(most).into());
-        match note {
-            None => verdicts.add_exact(of, "max_budget", field),
-            Some(note) => verdicts.add_approximate(of, "budget_duration", note),
-        }
+        key.settings.scopes = Patch::Set(vec!["models".to_owned()]);
     }
 }
 
