@@ -26,4 +26,3 @@ pub use routes::{
 };
 pub use settings::model_documents::added_models;
 pub use shared_settings::{BACKUP_ROWS_FILE, SETTING_FILES};
-pub use targets::circuits::CircuitView;

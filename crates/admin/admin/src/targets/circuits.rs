@@ -10,9 +10,6 @@ use raft::ProposeError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-// LEGACY
-pub use admin_api::models::circuits::CircuitBreaker as CircuitView;
-
 /// Returns the circuit breaker status of every target.
 pub(crate) fn all(app: &App) -> Vec<CircuitBreaker> {
     target_names(app).iter().map(|target| for_target(&app.routing_policy.circuits, target)).collect()
