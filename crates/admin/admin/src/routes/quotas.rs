@@ -294,25 +294,6 @@ pub(super) fn fullest_quota(admin: &Admin, owner: &TenantLimits, groups: &[Model
     own.iter().map(quota_status).chain(model_quota_statuses(admin, owner, groups)).max_by_key(utilization)
 }
 
-// LEGACY: use `model_quota_statuses`.
-pub(super) fn model_quotas_json(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<serde_json::Value> {
-    model_quota_statuses(admin, owner, groups).iter().map(|status| serde_json::json!(status)).collect()
-}
-
-// LEGACY: use `fullest_quota`.
-pub(super) fn most_used_quota(
-    admin: &Admin,
-    owner: &TenantLimits,
-    groups: &[ModelQuotas],
-) -> Option<serde_json::Value> {
-    fullest_quota(admin, owner, groups).map(|status| serde_json::json!(status))
-}
-
-// LEGACY: use `quota_status`.
-pub(super) fn usage_json(used: &QuotaUse) -> serde_json::Value {
-    serde_json::json!(quota_status(used))
-}
-
 /// Returns the usage of a tenant's quotas. A quota that the ledger does not track is unused. The limits come from
 /// `tenant`, because a change may not have reached the ledger yet.
 fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
