@@ -4,7 +4,7 @@
 mod settings;
 mod view;
 
-pub(super) use settings::{new_key, parse_settings};
+pub(super) use settings::{new_key, parse_settings, stored_tier};
 pub(super) use view::{view, with_secret};
 
 use super::fields::{PathName, expected_version};

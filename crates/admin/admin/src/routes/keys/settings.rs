@@ -148,7 +148,7 @@ pub(in crate::routes) fn new_key(admin: &Admin, name: &str, change: KeyChange, d
 }
 
 /// Returns the stored form of a tier.
-fn stored_tier(tier: api::Tier) -> Tier {
+pub(in crate::routes) fn stored_tier(tier: api::Tier) -> Tier {
     match tier {
         api::Tier::Internal => Tier::Internal,
         api::Tier::Partner => Tier::Partner,

@@ -5,16 +5,18 @@ use crate::error::AdminError;
 use crate::limits::tenant_cache::{Tenant, Tenants};
 use crate::limits::time_rule_views::changed_kinds;
 use crate::reports::replays::{CurrentLimits, Scenario};
+use crate::routes::keys::stored_tier;
 use crate::routes::principal::AdminPrincipal;
 use crate::routes::validation::{RequestType, parse, request_schema};
 use crate::routes::{Admin, limit_fields, pools, quotas};
+use admin_api::access::keys::Tier;
 use admin_api::limits::pools::UpdateModelLimitsRequest;
 use admin_api::limits::quotas::SetQuotasRequest;
 use admin_api::{JsonObject, LimitsUpdate};
 use ledger::model::{PoolLimits, TimedKind, TimedSubject};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas, Tier};
+use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas};
 
 const UNSUPPORTED_MESSAGE: &str = "You can only preview changes to the limits of models, keys, users, teams, quotas, profiles and \
     schedules.";
@@ -39,7 +41,7 @@ struct LimitFields {
 /// The additional fields of a key update that a replay can simulate.
 #[derive(Deserialize, JsonSchema)]
 struct PriorityFields {
-    tier: Option<String>,
+    tier: Option<Tier>,
     #[schemars(range(max = 9))]
     priority: Option<u8>,
     #[schemars(range(max = 9))]
@@ -147,7 +149,7 @@ impl Changes<'_> {
         let mut kinds: Vec<TimedKind> = change.timed_kinds().into_iter().collect();
         if let Some(key) = &mut tenant.priority {
             let PriorityFields { tier, priority, priority_ceiling } = take_fields(&mut body)?;
-            let tier = tier.as_deref().map(parse_tier).transpose()?;
+            let tier = tier.map(stored_tier);
             let own = priority.or(tier.map(|tier| tier.priority().0));
             kinds.extend(own.map(|_| TimedKind::Priority));
             (key.own, key.tier) = (own.unwrap_or(key.own), tier.unwrap_or(key.tier));
@@ -177,9 +179,4 @@ fn take_fields<T: RequestType>(body: &mut JsonObject) -> Result<T, AdminError> {
     let schema = request_schema::<T>();
     let names = schema["properties"].as_object().into_iter().flat_map(JsonObject::keys);
     parse(names.filter_map(|name| body.remove_entry(name)).collect())
-}
-
-fn parse_tier(name: &str) -> Result<Tier, AdminError> {
-    let problem = || format!("must be one of {}", Tier::ALL.map(Tier::as_str).join(", "));
-    Tier::parse(name).ok_or_else(|| AdminError::invalid("tier", problem()))
 }
