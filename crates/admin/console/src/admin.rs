@@ -1,15 +1,18 @@
 //! An in-process client that calls the admin routes as the signed-in user.
 
 use crate::Caller;
+use admin_api::spend::usage_summary;
+use admin_api::{ADMIN_PREFIX, ErrorResponse, Request};
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::{IntoResponse, Response};
 use base::clock::wall_us;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{Method, Request, StatusCode};
+use http::{Method, StatusCode};
 use lru::LruCache;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -60,14 +63,29 @@ impl ConsoleError {
 pub(crate) async fn read_error(response: Response) -> ConsoleError {
     let status = response.status();
     let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.unwrap_or_default();
-    let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let message = body["error"]["message"].as_str().map_or_else(|| status.to_string(), str::to_owned);
+    let response: ErrorResponse = serde_json::from_slice(&body).unwrap_or_default();
+    let message = if response.error.message.is_empty() { status.to_string() } else { response.error.message };
     ConsoleError { status, message }
 }
 
-fn read(answer: &[u8]) -> Result<Value, ConsoleError> {
-    serde_json::from_slice(answer)
+fn parse<R: DeserializeOwned>(body: &[u8]) -> Result<R, ConsoleError> {
+    serde_json::from_slice(body)
         .map_err(|error| ConsoleError::invalid(format!("The response is not valid JSON: {error}.")))
+}
+
+/// Returns the encoded path and query of a request.
+fn request_uri<R>(request: &Request<R>) -> String {
+    let mut uri = String::from(if request.operation.is_admin { ADMIN_PREFIX } else { "" });
+    for (segment, template) in request.segments().into_iter().zip(request.operation.path.split('/').skip(1)) {
+        uri.push('/');
+        // The router matches fixed segments without decoding them.
+        uri.push_str(&if template.starts_with('{') { url_segment(segment) } else { segment.to_owned() });
+    }
+    for (index, (name, value)) in request.query.iter().enumerate() {
+        uri.push(if index == 0 { '?' } else { '&' });
+        uri.push_str(&format!("{}={}", url_segment(name), url_segment(value)));
+    }
+    uri
 }
 
 #[derive(Debug)]
@@ -87,14 +105,11 @@ impl Admin {
         Self { routes, known, bearer, caller, troubles: Mutex::default(), is_out: Mutex::default() }
     }
 
-    /// Sends a request and returns the raw response.
-    pub(crate) async fn send(&self, method: Method, path: &str, body: Body) -> Response {
-        // Routes that any user may call are outside the admin prefix.
-        let is_open = ["/me", "/sign-in"].iter().any(|open| path == *open || path.starts_with(&format!("{open}/")));
-        let root = if is_open { "/api/v1" } else { "/api/v1/admin" };
-        let request = Request::builder()
+    /// Sends a request to an absolute path and returns the raw response.
+    pub(crate) async fn send(&self, method: Method, uri: &str, body: Body) -> Response {
+        let request = http::Request::builder()
             .method(method)
-            .uri(format!("{root}{path}"))
+            .uri(uri)
             .header(AUTHORIZATION, format!("Bearer {}", self.bearer))
             .header(CONTENT_TYPE, "application/json")
             .body(body);
@@ -109,14 +124,30 @@ impl Admin {
         }
     }
 
-    /// Calls a route and returns its JSON response.
-    pub(crate) async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, ConsoleError> {
-        let body = body.map_or_else(Body::empty, |body| Body::from(body.to_string()));
-        read(&self.fetch_bytes(method, path, body).await?)
+    /// Calls an endpoint, without a timeout or a fallback to the last known data.
+    pub(crate) async fn call<R: DeserializeOwned>(&self, request: Request<R>) -> Result<R, ConsoleError> {
+        let method = request.operation.method.to_uppercase().parse().expect("endpoints have valid methods");
+        let uri = request_uri(&request);
+        let body = request.body.map_or_else(Body::empty, |body| Body::from(Value::from(body).to_string()));
+        parse(&self.fetch_bytes(method, &uri, body).await?)
     }
 
-    async fn fetch_bytes(&self, method: Method, path: &str, body: Body) -> Result<Bytes, ConsoleError> {
-        let response = self.send(method, path, body).await;
+    /// Sends the fields of a form to the route that the form specifies.
+    pub(crate) async fn forward_form<R: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<R, ConsoleError> {
+        // Routes that any user may call are outside the admin prefix.
+        let is_open = ["/me", "/sign-in"].iter().any(|open| path == *open || path.starts_with(&format!("{open}/")));
+        let root = if is_open { "/api/v1" } else { ADMIN_PREFIX };
+        let body = body.map_or_else(Body::empty, |body| Body::from(body.to_string()));
+        parse(&self.fetch_bytes(method, &format!("{root}{path}"), body).await?)
+    }
+
+    async fn fetch_bytes(&self, method: Method, uri: &str, body: Body) -> Result<Bytes, ConsoleError> {
+        let response = self.send(method, uri, body).await;
         if !response.status().is_success() {
             return Err(read_error(response).await);
         }
@@ -124,50 +155,48 @@ impl Admin {
         body.map_err(|error| ConsoleError::invalid(format!("The response was interrupted: {error}.")))
     }
 
-    /// Fetches the data at `path`. If this node cannot serve it now, returns the last known data and adds a notice to
-    /// [`Self::notices`].
-    pub(crate) async fn fetch(&self, path: &str) -> Result<Value, ConsoleError> {
-        let patience = if path.starts_with("/usage/summary") { TOTALS_TIMEOUT } else { ROUTE_TIMEOUT };
-        let answer = tokio::time::timeout(patience, self.fetch_bytes(Method::GET, path, Body::empty())).await;
-        let answer = answer.unwrap_or_else(|_| {
-            let message = format!("The request timed out after {} s.", patience.as_secs());
+    /// Reads from a `GET` endpoint. If this node cannot serve the data now, returns the last known data and adds a
+    /// notice to [`Self::notices`].
+    pub(crate) async fn fetch<R: DeserializeOwned>(&self, request: Request<R>) -> Result<R, ConsoleError> {
+        debug_assert_eq!(request.operation.method, "get");
+        let timeout = if request.operation == usage_summary::GET.operation { TOTALS_TIMEOUT } else { ROUTE_TIMEOUT };
+        parse(&self.fetch_with_fallback(request_uri(&request), timeout).await?)
+    }
+
+    async fn fetch_with_fallback(&self, uri: String, timeout: Duration) -> Result<Bytes, ConsoleError> {
+        let result = tokio::time::timeout(timeout, self.fetch_bytes(Method::GET, &uri, Body::empty())).await;
+        let result = result.unwrap_or_else(|_| {
+            let message = format!("The request timed out after {} s.", timeout.as_secs());
             Err(ConsoleError { status: StatusCode::GATEWAY_TIMEOUT, message })
         });
-        let place = (self.bearer.clone(), path.to_owned());
-        let known = || self.known.0.lock();
-        match answer {
-            Ok(answer) => {
-                if answer.len() <= CACHED_BYTES_MAX {
-                    known().put(place, (wall_us(), answer.clone()));
+        let cache_key = (self.bearer.clone(), uri);
+        let cache = || self.known.0.lock();
+        match result {
+            Ok(body) => {
+                if body.len() <= CACHED_BYTES_MAX {
+                    cache().put(cache_key, (wall_us(), body.clone()));
                 }
-                read(&answer)
+                Ok(body)
             }
-            Err(refused) if refused.status.is_server_error() => {
-                let Some((at, answer)) = known().get(&place).cloned() else { return Err(refused) };
+            Err(error) if error.status.is_server_error() => {
+                let Some((at, body)) = cache().get(&cache_key).cloned() else { return Err(error) };
                 self.add_notice(format!(
                     "{}. Showing data from {}.",
-                    refused.message.trim_end_matches('.'),
+                    error.message.trim_end_matches('.'),
                     base::format::time(at)
                 ));
-                read(&answer)
+                Ok(body)
             }
-            Err(refused) => {
-                let is_out = refused.status == StatusCode::UNAUTHORIZED;
-                *self.is_out.lock() |= is_out;
-                Err(refused)
+            Err(error) => {
+                *self.is_out.lock() |= error.status == StatusCode::UNAUTHORIZED;
+                Err(error)
             }
         }
     }
 
-    /// Fetches data for an optional part of a page. Returns null if no data is available.
-    pub(crate) async fn get(&self, path: &str) -> Value {
-        match self.fetch(path).await {
-            Ok(value) => value,
-            Err(refused) => {
-                self.add_notice(refused.message);
-                Value::Null
-            }
-        }
+    /// Fetches data for an optional part of a page. Returns `None` and adds a notice if no data is available.
+    pub(crate) async fn get<R: DeserializeOwned>(&self, request: Request<R>) -> Option<R> {
+        self.fetch(request).await.map_err(|error| self.add_notice(error.message)).ok()
     }
 
     fn add_notice(&self, trouble: String) {
@@ -191,4 +220,18 @@ impl Admin {
 /// Percent-encodes a name for use as a path segment.
 pub(crate) fn url_segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admin_api::access::sign_in;
+    use admin_api::limits::pools::{self, ModelLimitsQuery};
+
+    #[test]
+    fn only_the_parameters_of_a_request_are_encoded() {
+        let request = pools::GET.with_query(&ModelLimitsQuery { stale: true }).at("org/a?b");
+        assert_eq!(request_uri(&request), "/api/v1/admin/pools/org%2Fa%3Fb?stale=true");
+        assert_eq!(request_uri(&sign_in::LIST_PROVIDERS.request()), "/api/v1/sign-in");
+    }
 }

@@ -2,48 +2,52 @@
 
 use crate::admin::url_segment;
 use crate::audit_format::describe_change;
-use crate::formatting::{count, text, time};
-use crate::layout::{Page, button, entries, table};
+use crate::formatting::{count, or_dash, time};
+use crate::layout::{Page, button, items, table};
 use crate::view::View;
+use admin_api::access::audit::{self, AuditEntry, AuditLog};
+use admin_api::cluster::database::{self, DatabaseNode};
+use admin_api::cluster::members::{self, ClusterStatus};
+use admin_api::guardrails::rules;
+use admin_api::models::config::{self, ConfigHistory};
 use maud::{Markup, html};
 use serde_json::Value;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let audit = view
-        .param("before")
-        .map_or_else(|| "/audit".to_owned(), |before| format!("/audit?before={}", url_segment(before)));
     let (cluster, databases, history, rules, audit) = tokio::join!(
-        view.admin.get("/cluster"),
-        view.admin.get("/database"),
-        view.admin.get("/config/history"),
-        view.admin.get("/firewall"),
-        view.admin.get(&audit)
+        view.admin.get(members::STATUS.request()),
+        view.admin.get(database::STATUS.request()),
+        view.admin.get(config::HISTORY.request()),
+        view.admin.get(rules::LIST.request()),
+        view.admin.get(view.forward_params(audit::LIST.request(), |name| name == "before"))
     );
     let live = html! {
-        h2 { "Nodes" } (nodes(view, &cluster, &databases))
+        h2 { "Nodes" } (nodes(view, cluster.as_ref(), &databases.unwrap_or_default().nodes))
         p { a.button href="/console/files/ledger.backup" download { "Back up cluster state" } " "
             a.button href="/console/changes/ledger" { "Limit history" } }
-        h2 { "Models and aliases" } (versions(view, &history))
-        h2 { "Audit log" } (events(view, &audit, &rules))
+        h2 { "Models and aliases" } (versions(view, history.as_ref()))
+        h2 { "Audit log" } (events(view, audit.as_ref(), rules.map(|rules| rules.version)))
     };
     Page::new("Audit log and cluster", live).refresh_every(if view.param("before").is_some() { 0 } else { 3 })
 }
 
-fn nodes(view: &View, cluster: &Value, databases: &Value) -> Markup {
-    let several = entries(cluster, "nodes").count() > 1;
-    let rows: Vec<Vec<Markup>> = entries(cluster, "nodes").map(|node| {
-        let id = text(&node["id"]);
+fn nodes(view: &View, cluster: Option<&ClusterStatus>, databases: &[DatabaseNode]) -> Markup {
+    let nodes = items(cluster, |cluster| &cluster.nodes);
+    let several = nodes.len() > 1;
+    let rows: Vec<Vec<Markup>> = nodes.iter().map(|node| {
+        let id = node.id;
         // `draining`, `drained` or `fenced`. The field is absent while the node is in service.
-            let part = node["part"].as_str();
-        let leads = node["id"] == cluster["leader_id"];
-        let behind = cluster["committed_index"].as_u64().zip(node["applied_index"].as_u64());
+        let part = node.part.as_ref();
+        let is_leader = cluster.is_some_and(|cluster| cluster.leader_id == Some(id));
+        let indexes = cluster.map(|cluster| cluster.committed_index).zip(node.applied_index);
+        let database = databases.iter().find(|database| database.node == id);
         vec![
-            html! { (id) @if leads { " " span.small { "leader" } } },
-            html! { (text(&node["addr"])) },
-            html! { @if node["alive"] == true { span.good { "healthy" } @if let Some(part) = part { ", " (part) } } @else { span.bad { "not responding" } } },
-            html! { @if let Some((committed, applied)) = behind { (count(committed.saturating_sub(applied))) " entries" } @else { "–" } },
-            html! { (text(&node["version"])) },
-            html! { (text(entries(databases, "nodes").find(|used| used["node"] == node["id"]).map_or(&Value::Null, |used| &used["name"]))) },
+            html! { (id) @if is_leader { " " span.small { "leader" } } },
+            html! { (node.addr) },
+            html! { @if node.alive { span.good { "healthy" } @if let Some(part) = part { ", " (part) } } @else { span.bad { "not responding" } } },
+            html! { @if let Some((committed, applied)) = indexes { (count(committed.saturating_sub(applied))) " entries" } @else { "–" } },
+            html! { (or_dash(node.version.as_ref())) },
+            html! { (or_dash(database.and_then(|database| database.name.as_ref()))) },
             html! { @if several {
                 @if part.is_some() { (button(view, &format!("delete /cluster/members/{id}/drain"), &[], "Undrain")) }
                 @else { (button(view, &format!("put /cluster/members/{id}/drain"), &[], "Drain")) }
@@ -52,33 +56,35 @@ fn nodes(view: &View, cluster: &Value, databases: &Value) -> Markup {
     }).collect();
     table(
         &["Node", "Address", "Status", "Replication lag", "Version", "Database", ""],
-        cluster,
+        cluster.is_some(),
         &rows,
         &html! { "No nodes found." },
     )
 }
 
-fn versions(view: &View, history: &Value) -> Markup {
-    let rows: Vec<Vec<Markup>> = entries(history, "history")
-        .map(|change| {
-            let number = change["version"].as_u64().unwrap_or(0);
-            let touched: Vec<String> = entries(change, "changes")
-                .map(|one| {
-                    let what = if one["model"].is_null() { text(&one["alias"]) } else { text(&one["model"]) };
-                    let how = if one["before"].is_null() {
+fn versions(view: &View, history: Option<&ConfigHistory>) -> Markup {
+    let rows: Vec<Vec<Markup>> = items(history, |history| &history.history)
+        .iter()
+        .map(|version| {
+            let touched: Vec<String> = version
+                .changes
+                .iter()
+                .map(|change| {
+                    let name = or_dash(change.model.as_ref().or(change.alias.as_ref()));
+                    let action = if change.before.is_null() {
                         "added"
-                    } else if one["after"].is_null() {
+                    } else if change.after.is_null() {
                         "removed"
                     } else {
                         "changed"
                     };
-                    format!("{what} {how}")
+                    format!("{name} {action}")
                 })
                 .collect();
-            let before = number.saturating_sub(1).to_string();
+            let before = version.version.saturating_sub(1).to_string();
             vec![
-                time(&change["at"]),
-                html! { (text(&change["by"])) },
+                time(&version.at),
+                html! { (version.by) },
                 html! { (touched.join(", ")) },
                 html! { (button(view, "post /config/rollback", &[("to:count", &before)], "Roll back")) },
             ]
@@ -86,7 +92,7 @@ fn versions(view: &View, history: &Value) -> Markup {
         .collect();
     table(
         &["Time", "Actor", "Change", ""],
-        history,
+        history.is_some(),
         &rows,
         &html! {
             "No changes have been made outside the configuration files. " a href="/console/models" { "Add a model" }
@@ -94,26 +100,25 @@ fn versions(view: &View, history: &Value) -> Markup {
     )
 }
 
-fn events(view: &View, audit: &Value, rules: &Value) -> Markup {
-    let all: Vec<&Value> = entries(audit, "events").collect();
-    let rows: Vec<Vec<Markup>> = all.iter().map(|event| vec![
-        time(&event["at"]),
-        html! { (text(&event["actor"])) },
-        html! { (text(&event["action"]).replace(['.', '_'], " ")) " " strong { (text(event.get("name").unwrap_or(&event["target_name"]))) } },
-        html! { span.small { (describe_change(&event["detail"])) } },
-        undo(view, event, rules),
+fn events(view: &View, audit: Option<&AuditLog>, guardrail_version: Option<u64>) -> Markup {
+    let rows: Vec<Vec<Markup>> = items(audit, |audit| &audit.events).iter().map(|event| vec![
+        time(&event.at),
+        html! { (event.actor) },
+        html! { (event.action.replace(['.', '_'], " ")) " " strong { (event.name.as_ref().unwrap_or(&event.target_name)) } },
+        html! { span.small { (describe_change(&event.detail)) } },
+        undo(view, event, guardrail_version),
     ]).collect();
     html! {
-        (table(&["Time", "Actor", "Action", "Details", ""], audit, &rows, &html! { "No changes yet." }))
-        @if !audit["next"].is_null() { p { a href=(view.url_with(&[("before", &text(&audit["next"]))])) { "Older" } } }
+        (table(&["Time", "Actor", "Action", "Details", ""], audit.is_some(), &rows, &html! { "No changes yet." }))
+        @if let Some(next) = audit.and_then(|audit| audit.next) { p { a href=(view.url_with(&[("before", &next.to_string())])) { "Older" } } }
     }
 }
 
 /// Renders an Undo button if the event records the previous state.
-fn undo(view: &View, event: &Value, rules: &Value) -> Markup {
-    let kind = text(&event["target_kind"]);
-    let id = url_segment(&text(&event["target_id"]));
-    let before = &event["detail"]["before"];
+fn undo(view: &View, event: &AuditEntry, guardrail_version: Option<u64>) -> Markup {
+    let kind = &event.target_kind;
+    let id = url_segment(&event.target_id);
+    let before = &event.detail["before"];
     let fields: Vec<(String, String)> = before
         .as_object()
         .into_iter()
@@ -122,13 +127,18 @@ fn undo(view: &View, event: &Value, rules: &Value) -> Markup {
         .filter(|(_, value)| !value.is_null() || ["key", "user", "team"].contains(&kind.as_str()))
         .map(|(name, value)| (format!("{name}:json"), value.to_string()))
         .collect();
-    let was_made = event["detail"].get("before").is_some_and(Value::is_null);
+    let was_created = event.detail.get("before").is_some_and(Value::is_null);
     let call = match kind.as_str() {
         // Only the latest change to the firewall rules can be undone.
-        "firewall" if !rules["version"].is_null() && event["detail"]["version"] == rules["version"] => {
-            return button(view, "post /firewall/undo", &[("version:json", &rules["version"].to_string())], "Undo");
+        "firewall" if guardrail_version.is_some_and(|version| event.detail["version"] == version) => {
+            return button(
+                view,
+                "post /firewall/undo",
+                &[("version:json", &event.detail["version"].to_string())],
+                "Undo",
+            );
         }
-        "time-rule" if was_made => return button(view, &format!("delete /time-rules/{id}"), &[], "Undo"),
+        "time-rule" if was_created => return button(view, &format!("delete /time-rules/{id}"), &[], "Undo"),
         _ if fields.is_empty() => return html! {},
         "key" | "user" | "team" => format!("patch /{kind}s/{id}"),
         "profile" | "pool" | "quota" | "price" | "time-rule" => format!("put /{kind}s/{id}"),

@@ -1,8 +1,9 @@
 //! The response cache section on the page of a key or team.
 
-use crate::formatting::{count, text, time};
-use crate::layout::{button, entries, field, form};
+use crate::formatting::{count, time};
+use crate::layout::{button, field, form};
 use crate::view::View;
+use admin_api::limits::caches;
 use maud::{Markup, html};
 
 /// Renders the response cache section. It is empty on a user's page and for viewers who may not change the cache.
@@ -12,12 +13,12 @@ pub(crate) async fn section(view: &View, kind: &str, id: &str) -> Markup {
     if kind == "user" || !view.can_call(&format!("put {address}")) {
         return html! {};
     }
-    let all = view.admin.get("/caches").await;
-    let own = entries(&all, "caches").find(|cache| cache["scope"] == *scope);
+    let caches = view.admin.get(caches::LIST.request()).await.unwrap_or_default().caches;
+    let own = caches.iter().find(|cache| cache.scope == scope);
     html! { section { h2 { "Response cache" }
         @if let Some(cache) = own {
-            p { (count(cache["answers"].as_u64().unwrap_or(0))) " responses cached since " (time(&cache["begun_at"])) ". Each is served for "
-                (text(&cache["ttl_s"])) " seconds, at " (text(&cache["price_percent"])) "% of its price." }
+            p { (count(cache.answers)) " responses cached since " (time(&cache.begun_at)) ". Each is served for "
+                (cache.ttl_s) " seconds, at " (cache.price_percent) "% of its price." }
             div.row {
                 (button(view, &format!("delete {address}/answers"), &[], "Clear cache"))
                 (button(view, &format!("delete {address}"), &[], "Disable cache"))

@@ -1,37 +1,39 @@
 //! Builds the confirmation prompt for a change that could reject live traffic. The prompt shows how many requests of
 //! the last hour are affected, and from which keys.
 
-use crate::admin::{Admin, url_segment};
-use crate::formatting::{money, plural, text};
-use crate::layout::entries;
+use crate::admin::Admin;
+use crate::formatting::{list_or_dash, money, or_dash, plural, text};
+use crate::tenant::TenantKind;
+use admin_api::access::users;
+use admin_api::limits::pools::{self, ModelLimitsQuery};
+use admin_api::spend::corrections::MonthCorrection;
+use admin_api::spend::prices::SetPriceResult;
+use admin_api::spend::usage_summary::{self, UsageFilter, UsageGroup, UsageSummaryQuery};
+use admin_api::{Limits, Period};
 use base::clock::wall_us;
 use http::Method;
-use serde_json::{Map, Value};
+use percent_encoding::percent_decode_str;
+use serde_json::{Map, Value, json};
 use store::format::rfc3339;
-use store::identity::LIMITS;
 
-/// The scope types, each with its route and its usage grouping.
-pub(crate) const LISTS: [(&str, &str, &str); 3] =
-    [("key", "keys", "key"), ("user", "users", "user"), ("team", "teams", "team")];
 const HOUR_US: u64 = 3_600_000_000;
 /// The maximum number of a team's or user's keys that a prompt lists.
 const LISTED_MAX: usize = 20;
 
 /// Fetches the usage totals of the last hour, grouped by `by`.
-async fn recent_totals(admin: &Admin, by: &str) -> Value {
+async fn recent_totals(admin: &Admin, by: &str, filter: UsageFilter) -> Option<Vec<UsageGroup>> {
     // Round down to a quarter of an hour, for which totals are precomputed.
     let from = (wall_us() - HOUR_US) / (HOUR_US / 4) * (HOUR_US / 4);
-    admin.get(&format!("/usage/summary?by={by}&from={}", url_segment(&rfc3339(from)))).await
-}
-
-fn request_count(sums: &Value, id: &str) -> Option<u64> {
-    let found = entries(sums, "sums").find(|sum| sum["of"] == id || sum["name"] == id);
-    (!sums.is_null()).then(|| found.and_then(|sum| sum["calls"].as_u64()).unwrap_or(0))
+    let period = Period { from: Some(rfc3339(from)), ..Period::default() };
+    let query = UsageSummaryQuery { period, by: Some(by.to_owned()), format: None, filter };
+    Some(admin.get(usage_summary::GET.with_query(&query)).await?.sums)
 }
 
 /// Returns the number of requests in the last hour for a key, user, team or model, or `None` if it is unavailable.
 pub(crate) async fn recent_requests(admin: &Admin, by: &str, id: &str) -> Option<u64> {
-    request_count(&recent_totals(admin, by).await, id)
+    let groups = recent_totals(admin, by, UsageFilter::default()).await?;
+    let is_match = |group: &&UsageGroup| group.of.iter().chain(group.name.value()).any(|name| name == id);
+    Some(groups.iter().find(is_match).map_or(0, |group| group.totals.calls))
 }
 
 /// Returns the confirmation prompt for a call, if it needs one.
@@ -42,19 +44,21 @@ pub(crate) async fn prompt_for(
     body: &Map<String, Value>,
 ) -> Option<String> {
     let (list, which) = path.strip_prefix('/')?.split_once('/')?;
-    let is_end = *method == Method::DELETE;
-    if list == "me" && is_end {
+    let decode = |segment: &str| percent_decode_str(segment).decode_utf8_lossy().into_owned();
+    let is_delete = *method == Method::DELETE;
+    if list == "me" && is_delete {
         return Some("All requests with this key will be rejected. This cannot be undone.".to_owned());
     }
     if let ("users", Some(id)) = (list, which.strip_suffix("/forget")) {
         return Some(format!(
             "This permanently deletes the user and erases their personal data. Usage totals are kept.{}",
-            keys(admin, id).await
+            keys(admin, &decode(id)).await
         ));
     }
     if let ("quotas", Some((kind, id)), Some(models)) = (list, which.split_once(':'), body.get("models")) {
-        let calls =
-            recent_requests(admin, kind, id).await.filter(|calls| *calls > 0 && is_lowered(&Value::Null, body))?;
+        let calls = recent_requests(admin, kind, id)
+            .await
+            .filter(|calls| *calls > 0 && is_lowered(&Limits::default(), body))?;
         return Some(format!(
             "This {kind} made {} in the last hour. With this limit, some requests to {} may be rejected.",
             plural(calls, "request"),
@@ -71,61 +75,75 @@ pub(crate) async fn prompt_for(
         return price_prompt(admin, path, body).await;
     }
     if list == "pools" && *method == Method::PUT {
-        return pool_prompt(admin, which, body).await;
+        return pool_prompt(admin, &decode(which), body).await;
     }
-    if let Some((kind, ..)) = LISTS.iter().find(|(_, known, _)| *known == list) {
+    if let Some(kind) = TenantKind::parse_plural(list) {
         if which.contains('/') {
             return None;
         }
-        let one = admin.fetch(path).await.ok()?;
-        let is_suspended = body.get("suspended").is_some_and(|suspended| *suspended == true);
-        if !is_end && !is_suspended && !is_lowered(&one, body) {
-            return None;
-        }
-        let id = text(&one["id"]);
-        let name = text(&one["name"]);
-        let then = if is_end {
-            "All of its requests will be rejected. This cannot be undone."
-        } else if is_suspended {
-            "All of its requests will be rejected until you resume it."
-        } else {
-            "With this limit, some requests may be rejected."
-        };
-        let then = if is_end && *kind == "user" { then.to_owned() + &keys(admin, &id).await } else { then.to_owned() };
-        let calls = recent_requests(admin, kind, &id).await;
-        let whose = if *kind == "key" { String::new() } else { describe_top_keys(admin, kind, &id).await };
-        return match calls {
-            Some(0) if !is_end && !is_suspended => None,
-            Some(calls) => Some(format!("{name} made {} in the last hour{whose}. {then}", plural(calls, "request"))),
-            None => Some(format!("Recent usage for {name} is unavailable right now. {then}")),
-        };
+        return tenant_prompt(admin, kind, &decode(which), is_delete, body).await;
     }
-    if list == "models" && is_end {
-        let name = percent_encoding::percent_decode_str(which).decode_utf8_lossy().into_owned();
+    if list == "models" && is_delete {
+        let name = decode(which);
         let calls = recent_requests(admin, "model", &name).await;
         let calls = calls.map_or_else(|| "an unknown number of requests".to_owned(), |calls| plural(calls, "request"));
         return Some(format!(
             "{name} received {calls} in the last hour. If you delete it, its requests will be rejected."
         ));
     }
-    (list == "cluster" && path.ends_with("/drain") && !is_end)
+    (list == "cluster" && path.ends_with("/drain") && !is_delete)
         .then(|| "The node will report that it is not ready, so load balancers will stop sending it requests until you undrain it.".to_owned())
 }
 
+/// Returns the confirmation prompt for deleting or suspending a key, user or team, or for lowering its limit.
+async fn tenant_prompt(
+    admin: &Admin,
+    kind: TenantKind,
+    name: &str,
+    is_delete: bool,
+    body: &Map<String, Value>,
+) -> Option<String> {
+    let tenant = kind.fetch(admin, name).await.ok()?;
+    let is_suspended = body.get("suspended").is_some_and(|suspended| *suspended == true);
+    if !is_delete && !is_suspended && !is_lowered(tenant.limits(), body) {
+        return None;
+    }
+    let id = tenant.id();
+    let name = tenant.name();
+    let then = if is_delete {
+        "All of its requests will be rejected. This cannot be undone."
+    } else if is_suspended {
+        "All of its requests will be rejected until you resume it."
+    } else {
+        "With this limit, some requests may be rejected."
+    };
+    let affected_keys = if is_delete && kind == TenantKind::User { keys(admin, id).await } else { String::new() };
+    let then = format!("{then}{affected_keys}");
+    let calls = recent_requests(admin, kind.name(), id).await;
+    let top_keys = describe_top_keys(admin, kind, id).await;
+    match calls {
+        Some(0) if !is_delete && !is_suspended => None,
+        Some(calls) => Some(format!("{name} made {} in the last hour{top_keys}. {then}", plural(calls, "request"))),
+        None => Some(format!("Recent usage for {name} is unavailable right now. {then}")),
+    }
+}
+
 /// Returns the confirmation prompt for adding or lowering a model's limit.
-async fn pool_prompt(admin: &Admin, which: &str, body: &Map<String, Value>) -> Option<String> {
-    let now = admin.fetch(&format!("/pools/{which}?stale=true")).await.unwrap_or_default();
+async fn pool_prompt(admin: &Admin, model: &str, body: &Map<String, Value>) -> Option<String> {
+    let current = admin.fetch(pools::GET.with_query(&ModelLimitsQuery { stale: true }).at(model)).await;
+    // The form identifies limits by their field names.
+    let limits = json!(current.unwrap_or_default().limits);
     let is_lower = |(name, new): (&String, &Value)| {
-        new.as_u64().is_some_and(|new| new > 0 && now["limits"][name].as_u64().is_none_or(|old| old == 0 || new < old))
+        new.as_u64().is_some_and(|new| new > 0 && limits[name].as_u64().is_none_or(|old| old == 0 || new < old))
     };
     if !body.iter().any(is_lower) {
         return None;
     }
-    let sums = recent_totals(admin, &format!("key&model={which}")).await;
-    let calls: u64 = entries(&sums, "sums").filter_map(|sum| sum["calls"].as_u64()).sum();
+    let sums = recent_totals(admin, "key", UsageFilter { model: Some(model.to_owned()), ..Default::default() }).await?;
+    let calls: u64 = sums.iter().map(|sum| sum.totals.calls).sum();
     let then = "With this limit, some requests may be queued or rejected.";
     (calls > 0).then(|| {
-        format!("This model received {} in the last hour{}. {then}", plural(calls, "request"), format_busiest(&sums))
+        format!("This model received {} in the last hour{}. {then}", plural(calls, "request"), format_busiest(sums))
     })
 }
 
@@ -133,18 +151,22 @@ async fn pool_prompt(admin: &Admin, which: &str, body: &Map<String, Value>) -> O
 async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> Option<String> {
     let mut body = Value::from(body.clone());
     body["dry_run"] = true.into();
-    let preview = match admin.call(Method::PUT, path, Some(&body)).await {
-        Ok(mut answer) => answer["preview"].take(),
-        Err(refused) => {
-            return refused
+    let preview = match admin.forward_form::<SetPriceResult>(Method::PUT, path, Some(&body)).await {
+        Ok(result) => result.preview?,
+        Err(error) => {
+            return error
                 .status
                 .is_server_error()
                 .then(|| "The effect of this price on past requests is unavailable right now.".to_owned());
         }
     };
-    let [calls, before, after] = ["calls", "before_nano_usd", "after_nano_usd"]
-        .map(|name| entries(&preview, "months").filter_map(|month| month[name].as_u64()).sum());
-    let ended: Vec<String> = entries(&preview, "ended_budgets").map(|budget| text(&budget["name"])).collect();
+    let calls = preview.months.iter().map(|month| month.calls).sum();
+    let total = |cost: fn(&MonthCorrection) -> i64| {
+        preview.months.iter().filter_map(|month| u64::try_from(cost(month)).ok()).sum()
+    };
+    let before = total(|month| month.before_nano_usd);
+    let after = total(|month| month.after_nano_usd);
+    let ended: Vec<String> = preview.ended_budgets.iter().map(|budget| or_dash(budget.name.as_ref())).collect();
     let ended = if ended.is_empty() { "no budget".to_owned() } else { format!("the budget of {}", ended.join(", ")) };
     (calls > 0).then(|| {
         format!(
@@ -158,32 +180,36 @@ async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> O
 
 /// Describes which keys stop working when a user is deleted, and which keep working.
 async fn keys(admin: &Admin, id: &str) -> String {
-    let Ok(keys) = admin.fetch(&format!("/users/{id}/keys")).await else { return String::new() };
+    let Ok(keys) = admin.fetch(users::LIST_KEYS.request().at(id)).await else { return String::new() };
     let [stop, stay] =
-        ["stop", "stay"].map(|list| text(&entries(&keys, list).map(|key| key["name"].clone()).collect()));
+        [keys.stop, keys.stay].map(|keys| list_or_dash(&keys.into_iter().map(|key| key.name).collect::<Vec<_>>()));
     format!(" Keys that will stop working: {stop}. Team keys that will keep working: {stay}.")
 }
 
 /// Returns whether a change adds a limit or lowers an existing limit.
-fn is_lowered(one: &Value, body: &Map<String, Value>) -> bool {
-    LIMITS.iter().any(|row| {
-        let now = one[row.name].as_u64().filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-        body.get(row.name).and_then(Value::as_u64).is_some_and(|limit| limit > 0 && limit < now)
+fn is_lowered(limits: &Limits, body: &Map<String, Value>) -> bool {
+    Limits::NAMES.iter().any(|name| {
+        let current = limits.get(name).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+        body.get(*name).and_then(Value::as_u64).is_some_and(|limit| limit > 0 && limit < current)
     })
 }
 
 /// Describes the busiest keys of a user or team.
-async fn describe_top_keys(admin: &Admin, kind: &str, id: &str) -> String {
-    format_busiest(&recent_totals(admin, &format!("key&{kind}={id}")).await)
+async fn describe_top_keys(admin: &Admin, kind: TenantKind, id: &str) -> String {
+    let filter = match kind {
+        TenantKind::Key => return String::new(),
+        TenantKind::User => UsageFilter { user: Some(id.to_owned()), ..Default::default() },
+        TenantKind::Team => UsageFilter { team: Some(id.to_owned()), ..Default::default() },
+    };
+    format_busiest(recent_totals(admin, "key", filter).await.unwrap_or_default())
 }
 
-fn format_busiest(sums: &Value) -> String {
-    let mut keys: Vec<&Value> = entries(sums, "sums").collect();
-    keys.sort_by_key(|sum| std::cmp::Reverse(sum["calls"].as_u64()));
+fn format_busiest(mut keys: Vec<UsageGroup>) -> String {
+    keys.sort_by_key(|key| std::cmp::Reverse(key.totals.calls));
     let named: Vec<String> = keys
         .iter()
         .take(LISTED_MAX)
-        .map(|sum| format!("{} from {}", text(&sum["calls"]), text(&sum["name"])))
+        .map(|key| format!("{} from {}", key.totals.calls, or_dash(key.name.value())))
         .collect();
     if named.is_empty() { String::new() } else { format!(": {}", named.join(", ")) }
 }
@@ -191,12 +217,11 @@ fn format_busiest(sums: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_limit_counts_as_lowered_if_it_was_unset_or_higher() {
-        let one = json!({ "rpm": 0, "tokens_per_day": 100 });
-        let is = |body: Value| is_lowered(&one, body.as_object().unwrap());
+        let limits = Limits { tokens_per_day: 100, ..Limits::default() };
+        let is = |body: Value| is_lowered(&limits, body.as_object().unwrap());
         assert!(is(json!({ "rpm": 5 })) && is(json!({ "tokens_per_day": 99 })));
         assert!(!is(json!({ "rpm": 0 })) && !is(json!({ "tokens_per_day": 100 })) && !is(json!({ "name": "a" })));
     }

@@ -4,6 +4,7 @@
 use crate::admin::{Admin, url_segment};
 use crate::{Caller, Console, ConsoleError};
 use crate::{form, layout};
+use admin_api::access::{me, sign_in};
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -12,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use gateway_config::encryption::Cipher;
 use http::header::{COOKIE, HOST, ORIGIN, RETRY_AFTER, SET_COOKIE};
-use http::{HeaderMap, Method, StatusCode, Uri};
+use http::{HeaderMap, StatusCode, Uri};
 use maud::html;
 use std::net::SocketAddr;
 use store::identity::{ConsoleSession, KeyHash};
@@ -154,7 +155,7 @@ async fn render_sign_in(console: &Console, to: &str, why: Option<&str>, status: 
             h1 { "Tokligence Gateway" }
             @if let Some(why) = why { p.bad role="alert" { (why) } }
             @for issuer in &issuers {
-                @let name = issuer["name"].as_str().unwrap_or_default();
+                @let name = &issuer.name;
                 a.button.main href=(format!("/console/sign-in/{}?to={}", url_segment(name), url_segment(to))) { "Sign in with " (name) }
             }
             label { "Key" input type="password" name="key" autocomplete="current-password" required autofocus[issuers.is_empty()]; }
@@ -194,14 +195,14 @@ pub(crate) async fn sign_in(
     }
     let admin = Admin::new(console.routes.clone(), console.known.clone(), said.key.clone(), caller);
     let to = safe_redirect(&said.to);
-    match admin.call(Method::GET, "/me", None).await {
+    match admin.call(me::GET.request()).await {
         Ok(me) => {
             // A key without the `admin` scope cannot use admin routes, regardless of its user's role.
-            let role = me["role"].as_str().filter(|_| me["opens_admin_routes"] == true).unwrap_or(USER_ROLE);
-            let role = (me["admin"] != true).then_some(role);
+            let role = me.role.value().filter(|_| me.opens_admin_routes == Some(true));
+            let role = (!me.admin).then_some(role.map_or(USER_ROLE, String::as_str));
             // A user's keys share one limit. The admin key has none.
-            let account =
-                me["user"].as_str().map_or_else(|| format!("key {}", me["key"]["name"]), |user| format!("user {user}"));
+            let key_name = me.key.as_ref().map_or("", |key| &key.name);
+            let account = me.user.value().map_or_else(|| format!("key {key_name}"), |user| format!("user {user}"));
             if role.is_some()
                 && let Err(wait_s) = console.sign_ins.count(account, boot_us())
             {
@@ -221,7 +222,7 @@ pub(crate) async fn sign_in(
 /// Revokes the session on all nodes. If that fails, the cookie stays, so that the user can retry.
 pub(crate) async fn sign_out(State(console): State<Console>, request: Request) -> Response {
     if let Some((admin, _)) = console.admin(&request)
-        && let Err(ConsoleError { status, message }) = admin.call(Method::DELETE, "/sign-in", None).await
+        && let Err(ConsoleError { status, message }) = admin.call(sign_in::SIGN_OUT.request()).await
     {
         return ConsoleError { status, message: format!("You are still signed in: {message}") }.into_response();
     }

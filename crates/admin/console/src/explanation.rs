@@ -1,81 +1,74 @@
 //! Explains the gateway's decision on a request. Administrators see this under Logs, and all users see their own
 //! requests under My usage.
 
-use crate::formatting::{count, money, text, time, took};
-use crate::layout::{entries, table};
+use crate::formatting::{count, money, or_dash, time, took};
+use crate::layout::table;
+use admin_api::diagnostics::explanations::{AttemptAmounts, AttemptExplanation, LimitShare, RequestExplanation};
 use maud::{Markup, html};
-use serde_json::Value;
 use store::identity::Dollars;
 
 /// Renders the three-sentence summary of a decision, followed by its details.
-pub(crate) fn render(story: &Value) -> Markup {
-    let limit = &story["limit"];
+pub(crate) fn render(request: &RequestExplanation) -> Markup {
+    let holders = request.held_by.as_deref().unwrap_or_default();
+    let served_first = request.went_first.as_deref().unwrap_or_default();
     html! {
-        @for (place, sentence) in entries(story, "sentences").enumerate() { p.verdict[place == 0] { (text(sentence)) } }
+        @for (index, sentence) in request.sentences.iter().enumerate() { p.verdict[index == 0] { (sentence) } }
         dl {
-            dt { "request" } dd { code { (text(&story["id"])) } }
-            @for field in ["user", "team", "node"] { @if !story[field].is_null() { dt { (field) } dd { (text(&story[field])) } } }
-            @if !limit.is_null() { dt { "limit" } dd { (text(&limit["of"])) ": " (text(&limit["in_words"])) } }
-            @if let Some(equal) = story["equal_refusals"].as_u64().filter(|equal| *equal > 1) {
+            dt { "request" } dd { code { (request.id) } }
+            @for (label, name) in [("user", &request.user), ("team", &request.team)] { @if let Some(name) = name { dt { (label) } dd { (name) } } }
+            dt { "node" } dd { (request.node) }
+            @if let Some(limit) = &request.limit { dt { "limit" } dd { (or_dash(limit.of.as_ref())) ": " (limit.in_words) } }
+            @if let Some(equal) = request.equal_refusals.filter(|equal| *equal > 1) {
                 dt { "identical rejections" } dd { (count(equal)) " within the same 10 s" }
             }
         }
-        @if story["is_of_flood"] == true { p.quiet { "This request was one of many identical rejections. The details are from the first of them." } }
-        h2 { "Attempts" } (attempts_table(story))
-        @if entries(story, "held_by").next().is_some() {
+        @if request.is_of_flood { p.quiet { "This request was one of many identical rejections. The details are from the first of them." } }
+        h2 { "Attempts" } (attempts_table(&request.tries))
+        @if !holders.is_empty() {
             h2 { "Keys that used the limit" }
-            p.quiet { @if story["held_since"].is_null() { "At the time of the request." } @else { "Since " (time(&story["held_since"])) "." } }
-            (shares(story, "held_by"))
+            p.quiet { @if let Some(since) = request.held_since.value() { "Since " (time(since)) "." } @else { "At the time of the request." } }
+            (shares(holders))
         }
-        @if let Some(unknown) = story["holders_unknown"].as_u64().filter(|unknown| *unknown > 0) {
+        @if let Some(unknown) = request.holders_unknown.filter(|unknown| *unknown > 0) {
             p.quiet { (count(unknown)) " more requests that used the limit are still running and are not listed yet." }
         }
-        @if entries(story, "went_first").next().is_some() { h2 { "Keys that were served while this request was queued" } (shares(story, "went_first")) }
+        @if !served_first.is_empty() { h2 { "Keys that were served while this request was queued" } (shares(served_first)) }
     }
 }
 
-fn attempts_table(story: &Value) -> Markup {
-    let amounts = |of: &Value| match (of["quota_tokens"].as_u64(), of["cost_nano_usd"].as_u64()) {
-        (Some(tokens), Some(cost)) => html! { (count(tokens)) " tokens" @if cost > 0 { ", " (money(cost)) } },
-        _ => html! { "–" },
+fn attempts_table(attempts: &[AttemptExplanation]) -> Markup {
+    let amounts = |amounts: Option<&AttemptAmounts>| match amounts {
+        Some(amounts) => {
+            html! { (count(amounts.quota_tokens)) " tokens" @if amounts.cost_nano_usd > 0 { ", " (money(amounts.cost_nano_usd)) } }
+        }
+        None => html! { "–" },
     };
-    let per_million = |one: &Value, field: &str| {
-        format!("${}", Dollars(one["price"][field].as_u64().unwrap_or(0).saturating_mul(1_000)))
-    };
-    let row = |one: &Value| {
+    let per_million = |nano_usd_per_1k: u64| format!("${}", Dollars(nano_usd_per_1k.saturating_mul(1_000)));
+    let row = |attempt: &AttemptExplanation| {
+        let target = attempt.target.as_ref().filter(|_| attempt.target != attempt.model);
         vec![
-            html! { (text(&one["model"])) @if !one["target"].is_null() && one["target"] != one["model"] { ", target " (text(&one["target"])) } },
-            html! { span class=(if one["outcome"] == "served" { "good" } else { "bad" }) { (base::format::attempt_outcome(&text(&one["outcome"]))) } " " (text(&one["status"])) },
-            html! { (took(one["wait_us"].as_u64().unwrap_or(0))) },
-            amounts(&one["reserved"]),
-            amounts(&one["charged"]),
-            html! { @if one["price"].is_null() { "–" } @else { (per_million(one, "input_nano_usd_per_1k")) " input, " (per_million(one, "output_nano_usd_per_1k")) " output" } },
+            html! { (or_dash(attempt.model.as_ref())) @if let Some(target) = target { ", target " (target) } },
+            html! { span class=(if attempt.outcome == "served" { "good" } else { "bad" }) { (base::format::attempt_outcome(&attempt.outcome)) } " " (or_dash(attempt.status)) },
+            html! { (took(attempt.wait_us)) },
+            amounts(attempt.reserved.as_ref()),
+            amounts(attempt.charged.as_ref()),
+            html! { @if let Some(price) = &attempt.price { (per_million(price.input_nano_usd_per_1k)) " input, " (per_million(price.output_nano_usd_per_1k)) " output" } @else { "–" } },
         ]
     };
-    let rows: Vec<Vec<Markup>> = entries(story, "tries").map(row).collect();
-    table(
-        &["Model", "Result", "Queue time", "Reserved", "Charged", "Price per million tokens"],
-        story,
-        &rows,
-        &html! {},
-    )
+    let rows: Vec<Vec<Markup>> = attempts.iter().map(row).collect();
+    table(&["Model", "Result", "Queue time", "Reserved", "Charged", "Price per million tokens"], true, &rows, &html! {})
 }
 
-fn shares(story: &Value, list: &str) -> Markup {
-    let row = |one: &Value| {
-        let of = ["user", "team"].into_iter().filter_map(|field| one[field].as_str()).collect::<Vec<_>>().join(", ");
+fn shares(shares: &[LimitShare]) -> Markup {
+    let row = |share: &LimitShare| {
+        let owners: Vec<&str> = share.user.iter().chain(&share.team).map(String::as_str).collect();
         vec![
-            html! { @if one["key"].is_null() { "all others" } @else { (text(&one["key"])) " " span.small { (of) } } },
-            html! { (count(one["requests"].as_u64().unwrap_or(0))) },
-            html! { (text(&one["in_words"])) " (" (text(&one["percent"])) "%)" },
+            html! { @if let Some(key) = &share.key { (key) " " span.small { (owners.join(", ")) } } @else { "all others" } },
+            html! { (count(share.requests)) },
+            html! { (share.in_words) " (" (share.percent) "%)" },
         ]
     };
-    table(
-        &["Key", "Requests", "Share of the limit"],
-        story,
-        &entries(story, list).map(row).collect::<Vec<_>>(),
-        &html! {},
-    )
+    table(&["Key", "Requests", "Share of the limit"], true, &shares.iter().map(row).collect::<Vec<_>>(), &html! {})
 }
 
 /// Renders the form that looks up the explanation of a request by ID or time.

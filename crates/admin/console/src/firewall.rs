@@ -1,97 +1,109 @@
 //! The Guardrails page: the rules with their modes and scopes, their matches, and masked examples.
 
-use crate::formatting::{count, text, time};
-use crate::layout::{Page, button, entries, field, form, table};
+use crate::formatting::{count, list_or_dash, or_dash, time};
+use crate::layout::{Page, button, field, form, items, table};
 use crate::view::View;
+use admin_api::guardrails::rules::{self, Guardrail, GuardrailList, GuardrailScope};
+use admin_api::guardrails::stats::{self, GuardrailStats, GuardrailStatsQuery};
 use maud::{Markup, html};
-use serde_json::Value;
 
 const SET_RULE_ROUTE: &str = "put /firewall/rules/*";
 const SETTINGS_ROUTE: &str = "put /firewall/settings";
 
 pub(crate) async fn page(view: &View) -> Page {
     let by = view.param("by").filter(|by| ["team", "key"].contains(by));
-    let stats = by.map_or_else(|| "/firewall/stats".to_owned(), |by| format!("/firewall/stats?by={by}"));
-    let (rules, stats) = tokio::join!(view.admin.get("/firewall"), view.admin.get(&stats));
+    let query = GuardrailStatsQuery { by: by.map(str::to_owned), ..Default::default() };
+    let (rules, stats) =
+        tokio::join!(view.admin.get(rules::LIST.request()), view.admin.get(stats::GET.with_query(&query)));
+    let rules = rules.as_ref();
+    let stats = stats.as_ref();
     let live = html! {
-        h2 { "Rules" } (rules_table(&rules))
+        h2 { "Rules" } (rules_table(rules))
         h2 { "Matches in the last seven days" }
         p { @for (by, name) in [("", "By rule"), ("team", "By team"), ("key", "By key")] {
             a.button href=(view.url_with(&[("by", by)])) { (name) } " "
         } }
-        (matches_table(&stats, by.is_some()))
-        h2 { "Masked examples" } (examples(&stats))
-        h2 { "Coding agents" } (agents(view, &rules))
+        (matches_table(stats, by.is_some()))
+        h2 { "Masked examples" } (examples(stats))
+        h2 { "Coding agents" } (agents(view, rules))
     };
-    Page::new("Guardrails", live).with_static(forms(view, &rules)).refresh_every(30)
+    Page::new("Guardrails", live).with_static(forms(view, rules)).refresh_every(30)
 }
 
 /// Describes the scope of a setting, by name if it has one.
-fn scope_label(of: &Value) -> String {
-    let scope = text(&of["for"]);
-    match scope.split_once(':') {
-        Some((kind, id)) => format!("{kind} {}", of["name"].as_str().unwrap_or(id)),
+fn scope_label(scope: &GuardrailScope) -> String {
+    match scope.r#for.split_once(':') {
+        Some((kind, id)) => format!("{kind} {}", scope.name.as_deref().unwrap_or(id)),
         None => "all requests".to_owned(),
     }
 }
 
-fn rules_table(rules: &Value) -> Markup {
-    let looks = |rule: &&Value| entries(rule, "modes").any(|mode| mode["mode"] != "disabled");
-    let rows: Vec<Vec<Markup>> = entries(rules, "rules").filter(looks).map(|rule| vec![
-        html! { (text(&rule["name"])) },
-        html! { (text(&rule["description"])) @if let Some(reads) = rule.get("reads") { div.small { (cost(reads, &rule["service"])) } } },
-        html! { @for mode in entries(rule, "modes") { div { (text(&mode["mode"])) " for " (scope_label(mode)) } } },
-        html! { (text(&rule["allow"])) @for of in entries(rule, "allow_for") { div { (text(&of["allow"])) " for " (scope_label(of)) } } },
+fn rules_table(rules: Option<&GuardrailList>) -> Markup {
+    let is_enabled = |rule: &&Guardrail| rule.modes.iter().any(|mode| mode.mode != "disabled");
+    let rows: Vec<Vec<Markup>> = items(rules, |list| &list.rules).iter().filter(is_enabled).map(|rule| vec![
+        html! { (rule.name) },
+        html! { (or_dash(rule.description.as_ref())) @if !rule.reads.is_keep() { div.small { (cost(rule)) } } },
+        html! { @for mode in &rule.modes { div { (mode.mode) " for " (scope_label(&mode.scope)) } } },
+        html! { (list_or_dash(&rule.allow)) @for list in &rule.allow_for { div { (list_or_dash(&list.allow)) " for " (scope_label(&list.scope)) } } },
     ]).collect();
     let none =
         html! { "No rules are enabled. Start by setting all rules to monitor mode, which does not change requests." };
-    table(&["Rule", "Detects", "Mode", "Exceptions"], rules, &rows, &none)
+    table(&["Rule", "Detects", "Mode", "Exceptions"], rules.is_some(), &rows, &none)
 }
 
-fn cost(reads: &Value, service: &Value) -> Markup {
+fn cost(rule: &Guardrail) -> Markup {
+    let service = rule.service.as_ref();
     html! {
-        @if let Some(seconds) = reads["seconds_for_100_kb"].as_u64() {
-            "With " (text(&reads["model"])) ", a 100 KB request from a coding agent waits up to about " (seconds) " s for its first response. "
+        @if let Some(detector) = rule.reads.value() {
+            "With " (detector.model) ", a 100 KB request from a coding agent waits up to about " (detector.seconds_for_100_kb) " s for its first response. "
         } @else { strong.bad { "tokligence-names is not responding at this URL. " } }
-        "Beyond " (count(service["new_characters_max"].as_u64().unwrap_or(0))) " new characters, "
-        @if service["beyond"] == "pass" { "the remaining text is not scanned." } @else { "the request is rejected." }
+        "Beyond " (count(service.and_then(|service| service.new_characters_max).unwrap_or(0))) " new characters, "
+        @if service.and_then(|service| service.beyond.as_deref()) == Some("pass") { "the remaining text is not scanned." } @else { "the request is rejected." }
     }
 }
 
-fn matches_table(stats: &Value, has_whose: bool) -> Markup {
-    let each = entries(stats, "rules").flat_map(|rule| ["monitor", "redact", "enforce"].map(|mode| (rule, mode)));
-    let rows = each.filter(|(rule, mode)| rule[mode]["found"] != 0).map(|(rule, mode)| {
-        let [requests, found] = ["requests", "found"].map(|what| count(rule[mode][what].as_u64().unwrap_or(0)));
-        let cells = [text(&rule["of"]), text(&rule["rule"]), mode.to_owned(), requests, found];
-        cells[usize::from(!has_whose)..].iter().map(|cell| html! { (cell) }).collect()
+fn matches_table(stats: Option<&GuardrailStats>, has_scope: bool) -> Markup {
+    let modes = items(stats, |stats| &stats.rules).iter().flat_map(|rule| {
+        [(rule, "monitor", &rule.monitor), (rule, "redact", &rule.redact), (rule, "enforce", &rule.enforce)]
+    });
+    let rows = modes.filter(|(_, _, counts)| counts.found != 0).map(|(rule, mode, counts)| {
+        let cells =
+            [or_dash(rule.of.value()), rule.rule.clone(), mode.to_owned(), count(counts.requests), count(counts.found)];
+        cells[usize::from(!has_scope)..].iter().map(|cell| html! { (cell) }).collect()
     });
     let head = ["Scope", "Rule", "Mode", "Requests", "Matches"];
-    table(&head[usize::from(!has_whose)..], stats, &rows.collect::<Vec<_>>(), &html! { "No matches." })
+    table(&head[usize::from(!has_scope)..], stats.is_some(), &rows.collect::<Vec<_>>(), &html! { "No matches." })
 }
 
-fn examples(stats: &Value) -> Markup {
-    let rows: Vec<Vec<Markup>> = entries(stats, "examples")
-        .map(|one| {
-            let cells = ["rule", "team", "key"].map(|field| html! { (text(&one[field])) });
-            cells.into_iter().chain([html! { code { (text(&one["text"])) } }, time(&one["at"])]).collect()
+fn examples(stats: Option<&GuardrailStats>) -> Markup {
+    let rows: Vec<Vec<Markup>> = items(stats, |stats| &stats.examples)
+        .iter()
+        .map(|example| {
+            vec![
+                html! { (example.rule) },
+                html! { (or_dash(example.team.as_ref())) },
+                html! { (or_dash(example.key.as_ref())) },
+                html! { code { (example.text) } },
+                time(&example.at),
+            ]
         })
         .collect();
     let none = html! { "None since the nodes started." };
-    table(&["Rule", "Team", "Key", "Example", "Time"], stats, &rows, &none)
+    table(&["Rule", "Team", "Key", "Example", "Time"], stats.is_some(), &rows, &none)
 }
 
-fn agents(view: &View, rules: &Value) -> Markup {
-    let row = |of: &Value| {
+fn agents(view: &View, rules: Option<&GuardrailList>) -> Markup {
+    let row = |scope: &GuardrailScope| {
         vec![
-            html! { (scope_label(of)) },
-            button(view, SETTINGS_ROUTE, &[("no_coding_agent", &text(&of["for"]))], "Remove"),
+            html! { (scope_label(scope)) },
+            button(view, SETTINGS_ROUTE, &[("no_coding_agent", &scope.r#for)], "Remove"),
         ]
     };
-    let rows: Vec<Vec<Markup>> = entries(rules, "coding_agents").map(row).collect();
-    table(&["Scope", ""], rules, &rows, &html! { "No coding agents are configured." })
+    let rows: Vec<Vec<Markup>> = items(rules, |list| &list.coding_agents).iter().map(row).collect();
+    table(&["Scope", ""], rules.is_some(), &rows, &html! { "No coding agents are configured." })
 }
 
-fn forms(view: &View, rules: &Value) -> Markup {
+fn forms(view: &View, rules: Option<&GuardrailList>) -> Markup {
     if view.is_read_only() {
         return html! {};
     }
@@ -106,7 +118,7 @@ fn forms(view: &View, rules: &Value) -> Markup {
         (choice("Images and PDFs in enforce mode", "unreadable", &["", "pass", "refuse"]))
     };
     let names: Vec<&str> =
-        std::iter::once("all").chain(entries(rules, "rules").filter_map(|rule| rule["name"].as_str())).collect();
+        std::iter::once("all").chain(items(rules, |list| &list.rules).iter().map(|rule| rule.name.as_str())).collect();
     html! {
         section { h2 { "Set a rule" } (form(view, SET_RULE_ROUTE, &html! {
             div.fields { (choice("Rule", "_of", &names)) (does) (field("Exceptions", "allow:texts", "unchanged, or *@example.com")) }

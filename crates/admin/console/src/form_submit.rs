@@ -15,13 +15,15 @@ use crate::Console;
 use crate::admin::{ConsoleError, url_segment};
 use crate::cookie_auth::{self, safe_redirect};
 use crate::form::{self, Fields};
-use crate::formatting::{parse_count, text};
-use crate::layout::{self, entries};
-use crate::{confirmation, preview};
+use crate::formatting::{or_dash, parse_count};
+use crate::{confirmation, layout, preview};
+use admin_api::access::keys::{ApiKey, KeyWithSecret};
+use admin_api::models::definitions::{ModelTest, TargetTest, TargetTestCall};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use http::Method;
 use maud::{Markup, html};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use store::identity::nano_usd;
 
@@ -61,16 +63,22 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
         }
     }
     let body = (method != Method::DELETE).then_some(Value::Object(body));
-    match admin.call(method, &path, body.as_ref()).await {
-        Ok(answer) if answer["key"].is_string() && answer["prefix"].is_string() => {
-            new_key_page(&answer, path.starts_with("/me/")).into_response()
-        }
-        Ok(answer) if answer["tried"].is_array() => test_results_page(&answer, &back).into_response(),
-        Ok(_) => {
-            Redirect::to(if said("_then").is_empty() { &back } else { safe_redirect(said("_then")) }).into_response()
-        }
-        Err(refused) => refused.into_response(),
+    let response: Value = match admin.forward_form(method, &path, body.as_ref()).await {
+        Ok(response) => response,
+        Err(error) => return error.into_response(),
+    };
+    // The response's type depends on the form. Most responses match neither of these types.
+    if let Ok(KeyWithSecret { key: Some(secret), details }) = KeyWithSecret::deserialize(&response)
+        && !details.prefix.is_empty()
+    {
+        return new_key_page(&details, &secret, path.starts_with("/me/")).into_response();
     }
+    if let Ok(ModelTest { tried, .. }) = ModelTest::deserialize(&response)
+        && !tried.is_empty()
+    {
+        return test_results_page(&tried, &back).into_response();
+    }
+    Redirect::to(if said("_then").is_empty() { &back } else { safe_redirect(said("_then")) }).into_response()
 }
 
 fn body(fields: &Fields) -> Result<Map<String, Value>, String> {
@@ -149,18 +157,18 @@ fn confirmation_page(question: &Markup, fields: &Fields, back: &str) -> impl Int
 }
 
 /// Renders a new API key in plaintext. The key is never shown again.
-fn new_key_page(answer: &Value, is_own: bool) -> impl IntoResponse {
+fn new_key_page(key: &ApiKey, secret: &str, is_own: bool) -> impl IntoResponse {
     let address = match is_own {
         true => "/console/me".to_owned(),
-        false => format!("/console/people/{}", url_segment(&format!("key:{}", text(&answer["id"])))),
+        false => format!("/console/people/{}", url_segment(&format!("key:{}", key.id))),
     };
     layout::bare_page(
         "API key",
         &html! {
             div.door {
-                h1 { "API key for " (text(&answer["name"])) }
+                h1 { "API key for " (key.name) }
                 p { "Copy this key now. It will not be shown again." }
-                pre { code { (text(&answer["key"])) } }
+                pre { code { (secret) } }
                 p { a href=(address) { "Done" } }
             }
         },
@@ -168,11 +176,10 @@ fn new_key_page(answer: &Value, is_own: bool) -> impl IntoResponse {
 }
 
 /// Renders the results of testing a model's targets.
-fn test_results_page(answer: &Value, back: &str) -> impl IntoResponse {
-    let call = |call: &Value| -> Markup {
-        let works = call["works"] == true;
-        html! { li class=(if works { "good" } else { "bad" }) {
-            (text(&call["call"])) @if works { " request succeeded in " (text(&call["took_ms"])) " ms" } @else { " request failed: " (text(&call["why"])) }
+fn test_results_page(targets: &[TargetTest], back: &str) -> impl IntoResponse {
+    let result = |call: &TargetTestCall| -> Markup {
+        html! { li class=(if call.works { "good" } else { "bad" }) {
+            (call.call) @if call.works { " request succeeded in " (call.took_ms) " ms" } @else { " request failed: " (or_dash(call.why.as_ref())) }
         } }
     };
     layout::bare_page(
@@ -180,9 +187,9 @@ fn test_results_page(answer: &Value, back: &str) -> impl IntoResponse {
         &html! {
             div.door {
                 h1 { "Model test results" }
-                @for target in entries(answer, "tried") {
-                    h2 { (text(&target["target"])) }
-                    ul.plain { @for one in entries(target, "calls") { (call(one)) } }
+                @for target in targets {
+                    h2 { (target.target) }
+                    ul.plain { @for call in &target.calls { (result(call)) } }
                 }
                 p { a href=(back) { "Continue" } }
             }
@@ -193,6 +200,7 @@ fn test_results_page(answer: &Value, back: &str) -> impl IntoResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde::Deserialize;
     use serde_json::json;
 
     fn parse_body(fields: &[(&str, &str)]) -> Result<Map<String, Value>, String> {

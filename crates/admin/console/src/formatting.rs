@@ -1,10 +1,14 @@
 //! Formats numbers, money and times for display, and parses numbers that users type.
 
+use admin_api::limits::quotas::QuotaStatus;
 use maud::{Markup, html};
 use serde_json::Value;
-use store::format::rfc3339;
+use std::fmt::Display;
 
 pub(crate) use base::format::{count, duration as took, money, plural, signed_money as cost};
+
+/// The text for a missing value.
+const DASH: &str = "–";
 
 /// The rate and concurrency limits of a key, user or team, by field name, with their units.
 const RATE_LIMITS: [(&str, &str); 6] = [
@@ -42,30 +46,42 @@ pub(crate) fn quota_name(quota: &str) -> String {
 }
 
 /// Returns the display name of a quota in a response, with its models if it applies only to some.
-pub(crate) fn quota_title(quota: &Value) -> String {
-    let name = quota_name(&text(&quota["quota"]));
-    if quota["models"].is_array() { format!("{name} for {}", text(&quota["models"])) } else { name }
-}
-
-/// Returns a time element, which the browser shows in `quotas.time_zone`.
-pub(crate) fn time(at: &Value) -> Markup {
-    let text = at.as_u64().map(rfc3339).or_else(|| at.as_str().map(str::to_owned));
-    html! {
-        @if let Some(at) = text {
-            // Truncate to seconds, because a recomputed time differs slightly even if nothing has changed.
-            @let second = at.get(..19).unwrap_or(&at);
-            time datetime=(format!("{second}Z")) { (second.replace('T', " ")) " UTC" }
-        } @else { "–" }
+pub(crate) fn quota_title(quota: &QuotaStatus) -> String {
+    let name = quota_name(&quota.quota);
+    match &quota.models {
+        Some(models) => format!("{name} for {}", list_or_dash(models)),
+        None => name,
     }
 }
 
-/// Formats a JSON value as text, with a dash for a missing value.
+/// Returns a time element, which the browser shows in `quotas.time_zone`.
+pub(crate) fn time(at: &str) -> Markup {
+    // Truncate to seconds, because a recomputed time differs slightly even if nothing has changed.
+    let second = at.get(..19).unwrap_or(at);
+    html! { time datetime=(format!("{second}Z")) { (second.replace('T', " ")) " UTC" } }
+}
+
+/// Returns a time element, or a dash if there is no time.
+pub(crate) fn time_or_dash(at: Option<&String>) -> Markup {
+    html! { @if let Some(at) = at { (time(at)) } @else { (DASH) } }
+}
+
+/// Formats a value, with a dash for a missing value.
+pub(crate) fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| DASH.to_owned(), |value| value.to_string())
+}
+
+/// Joins a list with commas, with a dash for an empty list.
+pub(crate) fn list_or_dash(items: &[String]) -> String {
+    if items.is_empty() { DASH.to_owned() } else { items.join(", ") }
+}
+
+/// Formats free-form JSON as text, with a dash for a missing value.
 pub(crate) fn text(value: &Value) -> String {
     match value {
-        Value::Null => "–".to_owned(),
+        Value::Null => DASH.to_owned(),
         Value::String(text) => text.clone(),
-        Value::Array(all) if all.is_empty() => "–".to_owned(),
-        Value::Array(all) => all.iter().map(text).collect::<Vec<_>>().join(", "),
+        Value::Array(items) => list_or_dash(&items.iter().map(text).collect::<Vec<_>>()),
         other => other.to_string(),
     }
 }
@@ -96,8 +112,8 @@ mod tests {
 
     #[test]
     fn limits_have_readable_names() {
-        let key = serde_json::json!({ "rps": 0, "rpm": 30, "tpm": 1_000, "tokens_per_day": 5 });
-        assert_eq!(rate_limits(|name| key[name].as_u64()).unwrap(), "30 RPM, 1,000 TPM");
+        let limits = admin_api::Limits { rpm: 30, tpm: 1_000, tokens_per_day: 5, ..Default::default() };
+        assert_eq!(rate_limits(|name| limits.get(name)).unwrap(), "30 RPM, 1,000 TPM");
         assert_eq!(rate_limits(|_| Some(0)), None);
         let names =
             ["tokens_per_day", "budget_nano_usd", "budget_day_nano_usd", "budget_total_nano_usd", "requests_total"];

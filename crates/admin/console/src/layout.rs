@@ -5,7 +5,6 @@ use crate::view::View;
 use axum::response::{Html, IntoResponse, Response};
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use serde_json::Value;
 
 /// A page, which consists of a part that refreshes automatically and a static part with forms below it.
 #[derive(Debug)]
@@ -128,8 +127,8 @@ const NUMERIC_COLUMNS: [&str; 11] = [
     "Requests",
 ];
 
-/// Renders a table. Without rows, it shows `empty`, or an unavailability notice if `from` is null.
-pub(crate) fn table(head: &[&str], from: &Value, rows: &[Vec<Markup>], empty: &Markup) -> Markup {
+/// Renders a table. Without rows, it shows `empty`, or an unavailability notice if the data could not be fetched.
+pub(crate) fn table(head: &[&str], is_available: bool, rows: &[Vec<Markup>], empty: &Markup) -> Markup {
     let is_number = |name: &str| NUMERIC_COLUMNS.contains(&name);
     // More text columns do not fit on a phone, so each row is shown there as a card.
     let has_cards = head.iter().filter(|name| !is_number(name)).count() > 3 || head.len() > 7;
@@ -143,14 +142,14 @@ pub(crate) fn table(head: &[&str], from: &Value, rows: &[Vec<Markup>], empty: &M
                     td class=[is_number(name).then_some("number")] data-head=[has_cards.then_some(name)] { (cell) }
                 } } } }
             } }
-        } @else if from.is_null() { p.quiet { "This data is unavailable right now." } }
+        } @else if !is_available { p.quiet { "This data is unavailable right now." } }
         @else { p.quiet { (empty) } }
     }
 }
 
-/// Returns the entries of the list `name` in a response.
-pub(crate) fn entries<'a>(answer: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
-    answer[name].as_array().into_iter().flatten()
+/// Returns the items of a list in a response, or no items if the response is unavailable.
+pub(crate) fn items<'a, R, T>(response: Option<&'a R>, list: impl FnOnce(&'a R) -> &'a Vec<T>) -> &'a [T] {
+    response.map_or(&[], |response| list(response))
 }
 
 /// Renders a form that calls an admin route and returns to the page. A field's name gives its type after a colon: see

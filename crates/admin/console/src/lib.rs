@@ -36,12 +36,15 @@ mod search;
 mod sign_in;
 mod sign_in_limit;
 mod spend;
+mod tenant;
 mod users;
 mod view;
 
 use crate::admin::{Admin, ConsoleError, FallbackCache};
 use crate::layout::Page;
 use crate::view::View;
+use admin_api::cluster::members;
+use admin_api::spend::{usage, usage_summary};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -177,15 +180,16 @@ pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
 async fn file(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, _)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
     let query = request.uri().query().unwrap_or_default();
-    let (path, name) = match request.uri().path().trim_start_matches("/console/files/") {
-        "usage.csv" if query.contains("by=") => (format!("/usage/summary?format=csv&{query}"), "usage.csv"),
-        "usage.csv" => (format!("/usage?format=csv&{query}"), "usage.csv"),
-        "usage.xlsx" => (format!("/usage/summary?format=xlsx&{query}"), "usage.xlsx"),
-        "focus.csv" => (format!("/usage/summary?format=focus&{query}"), "focus.csv"),
-        "ledger.backup" => ("/cluster/backup".to_owned(), "ledger.backup"),
+    let export = |operation: admin_api::Operation, format| format!("{}?format={format}&{query}", operation.full_path());
+    let (uri, name) = match request.uri().path().trim_start_matches("/console/files/") {
+        "usage.csv" if query.contains("by=") => (export(usage_summary::GET.operation, "csv"), "usage.csv"),
+        "usage.csv" => (export(usage::LIST.operation, "csv"), "usage.csv"),
+        "usage.xlsx" => (export(usage_summary::GET.operation, "xlsx"), "usage.xlsx"),
+        "focus.csv" => (export(usage_summary::GET.operation, "focus"), "focus.csv"),
+        "ledger.backup" => (members::BACKUP.operation.full_path(), "ledger.backup"),
         _ => return ConsoleError::not_found("There is no such file.").into_response(),
     };
-    let mut response = admin.send(Method::GET, &path, Body::empty()).await;
+    let mut response = admin.send(Method::GET, &uri, Body::empty()).await;
     if !response.status().is_success() {
         return admin::read_error(response).await.into_response();
     }

@@ -1,12 +1,15 @@
 //! The Limit history page: the usage of each limit at a past time, as far back as the node's log reaches.
 
-use crate::admin::url_segment;
-use crate::formatting::{amount, count, quota_name, text, time};
-use crate::layout::{Page, entries, table};
+use crate::admin::{Admin, url_segment};
+use crate::formatting::{amount, count, or_dash, quota_name, time};
+use crate::layout::{Page, table};
+use crate::tenant::TenantKind;
 use crate::view::View;
+use admin_api::cluster::events::{self, PastClusterState};
+use admin_api::limits::sessions;
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use serde_json::Value;
+use serde_json::json;
 
 /// The maximum number of limits that are shown, each with its owner's name.
 const ROWS_MAX: usize = 200;
@@ -23,55 +26,58 @@ pub(crate) async fn page(view: &View) -> Page {
         let live = html! { p.quiet { "Choose a time to see how much of each limit was in use." } };
         return Page::new("Limit history", live).with_header(search).refresh_every(0);
     };
-    let live = match view.admin.fetch(&format!("/events/{}", url_segment(at))).await {
-        Ok(ledger) => render_snapshot(view, &ledger).await,
-        Err(refused) => html! { p.trouble { (refused.message) } },
+    let live = match view.admin.fetch(events::STATE_AT.request().at(at)).await {
+        Ok(state) => render_snapshot(view, &state).await,
+        Err(error) => html! { p.trouble { (error.message) } },
     };
     Page::new("Limit history", live).with_header(search).refresh_every(0)
 }
 
-async fn render_snapshot(view: &View, ledger: &Value) -> Markup {
-    let quotas: Vec<&Value> = entries(ledger, "quotas").take(ROWS_MAX).collect();
-    let names = quotas.iter().map(async |quota| {
-        let scope = text(&quota["scope"]);
-        let Some((kind, id)) = scope.split_once(':') else { return scope };
-        let one = view.admin.fetch(&format!("/{kind}s/{id}")).await;
-        one.map_or_else(|_| scope.clone(), |one| format!("{kind} {}", text(&one["name"])))
-    });
-    let names = join_all(names).await;
-    let of = |value: &Value| value.as_u64().unwrap_or(0);
-    let quotas: Vec<Vec<Markup>> = quotas
+/// Returns the type and the current name of a scope, e.g. `team search`.
+async fn scope_name(admin: &Admin, scope: &str) -> Option<String> {
+    let (kind, id) = scope.split_once(':')?;
+    let name = match kind {
+        "session" => or_dash(admin.fetch(sessions::GET.request().at(id)).await.ok()?.name),
+        _ => TenantKind::parse(kind)?.fetch(admin, id).await.ok()?.name().to_owned(),
+    };
+    Some(format!("{kind} {name}"))
+}
+
+async fn render_snapshot(view: &View, state: &PastClusterState) -> Markup {
+    let names = join_all(state.quotas.iter().take(ROWS_MAX).map(|quota| scope_name(&view.admin, &quota.scope))).await;
+    let quotas: Vec<Vec<Markup>> = state
+        .quotas
         .iter()
         .zip(names)
         .map(|(quota, name)| {
-            let kind = text(&quota["quota"]);
             vec![
-                html! { a href=(format!("/console/people/{}", url_segment(&text(&quota["scope"])))) { (name) } },
-                html! { (quota_name(&kind)) },
-                html! { (amount(&kind, of(&quota["used"]))) },
-                html! { (amount(&kind, of(&quota["pending"]))) },
-                html! { (amount(&kind, of(&quota["limit"]))) },
+                html! { a href=(format!("/console/people/{}", url_segment(&quota.scope))) { (name.as_ref().unwrap_or(&quota.scope)) } },
+                html! { (quota_name(&quota.quota)) },
+                html! { (amount(&quota.quota, quota.used)) },
+                html! { (amount(&quota.quota, quota.pending)) },
+                html! { (amount(&quota.quota, quota.limit)) },
             ]
         })
         .collect();
-    let pools: Vec<Vec<Markup>> = entries(ledger, "pools")
+    let pools: Vec<Vec<Markup>> = state
+        .pools
+        .iter()
         .map(|pool| {
-            let limits = pool["limits"].as_object().into_iter().flatten().filter(|(_, limit)| limit.is_u64());
-            let limits: Vec<String> =
-                limits.map(|(name, limit)| format!("{} {}", quota_name(name), count(of(limit)))).collect();
-            vec![
-                html! { (text(&pool["model"])) },
-                html! { (count(of(&pool["usage"]["in_flight"]))) },
-                html! { (limits.join(", ")) },
-            ]
+            // List every numeric limit under its field name.
+            let fields = json!(pool.limits);
+            let limits = fields.as_object().into_iter().flatten();
+            let limits: Vec<String> = limits
+                .filter_map(|(name, limit)| Some(format!("{} {}", quota_name(name), count(limit.as_u64()?))))
+                .collect();
+            vec![html! { (pool.model) }, html! { (count(pool.usage.in_flight)) }, html! { (limits.join(", ")) }]
         })
         .collect();
     html! {
-        p { "State as of " (time(&ledger["time"])) " (log entry " (text(&ledger["index"])) ")." }
+        p { "State as of " (time(&state.time)) " (log entry " (state.index) ")." }
         h2 { "Limits" }
-        (table(&["Scope", "Quota", "Used", "Reserved", "Limit"], ledger, &quotas, &html! { "No budgets or quotas had been used." }))
-        @if ledger["more_quotas"] == true || entries(ledger, "quotas").count() > ROWS_MAX { p.quiet { "This list is incomplete. To see all entries, run " code { "gateway events at" } "." } }
+        (table(&["Scope", "Quota", "Used", "Reserved", "Limit"], true, &quotas, &html! { "No budgets or quotas had been used." }))
+        @if state.more_quotas || state.quotas.len() > ROWS_MAX { p.quiet { "This list is incomplete. To see all entries, run " code { "gateway events at" } "." } }
         h2 { "Models" }
-        (table(&["Model", "Running", "Limits"], ledger, &pools, &html! { "No model had a limit." }))
+        (table(&["Model", "Running", "Limits"], true, &pools, &html! { "No model had a limit." }))
     }
 }

@@ -1,12 +1,12 @@
 //! The price on a model's page, and the forms that set it.
 
 use crate::admin::url_segment;
-use crate::formatting::text;
-use crate::layout::{entries, field, form, required_field};
+use crate::formatting::or_dash;
+use crate::layout::{field, form, required_field};
 use crate::view::View;
+use admin_api::spend::prices::PriceList;
 use gateway_config::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 use maud::{Markup, html};
-use serde_json::Value;
 use store::identity::Dollars;
 
 /// Returns the form's input type for a price, the factor to nano-USD, and what the price is for.
@@ -20,32 +20,28 @@ fn describe(price: &OptionalPrice) -> Option<(&'static str, u64, String)> {
 }
 
 /// Shows the price in effect and where it comes from.
-pub(crate) fn current(prices: &Value, name: &str) -> Markup {
-    let of_model = |model: &str| model == name || model.strip_prefix(name).is_some_and(|rest| rest.starts_with('@'));
-    let builtin =
-        entries(prices, "prices").filter(|price| price["source"] == "builtin" && of_model(&text(&price["model"])));
-    let of_source = |source: &str| {
-        entries(prices, "prices").filter(|price| price["model"] == name && price["source"] == source).last()
-    };
-    let found: Vec<_> =
-        of_source("database").or_else(|| of_source("configuration")).into_iter().chain(builtin).collect();
-    let per_million = |nano_usd: &Value| Dollars(nano_usd.as_u64().unwrap_or(0).saturating_mul(1_000));
+pub(crate) fn current(list: Option<&PriceList>, name: &str) -> Markup {
+    let Some(list) = list else { return html! { p.quiet { "Prices are unavailable right now." } } };
+    let is_model = |model: &str| model == name || model.strip_prefix(name).is_some_and(|rest| rest.starts_with('@'));
+    let builtin = list.prices.iter().filter(|price| price.source == "builtin" && is_model(&price.model));
+    let latest = |source: &str| list.prices.iter().rfind(|price| price.model == name && price.source == source);
+    let prices: Vec<_> = latest("database").or_else(|| latest("configuration")).into_iter().chain(builtin).collect();
+    let per_million = |nano_usd_per_1k: u64| Dollars(nano_usd_per_1k.saturating_mul(1_000));
     html! {
-        @if prices.is_null() { p.quiet { "Prices are unavailable right now." } }
-        @else if entries(prices, "without_price").any(|model| model == name) {
+        @if list.without_price.iter().any(|model| model == name) {
             p.trouble { "This model has no price. Its requests cost $0, so budgets do not limit them." }
-        } @else if found.is_empty() { p.quiet { "The price depends on the upstream model or the target. Run `gateway model price list` to see it." } }
-        @for price in found {
+        } @else if prices.is_empty() { p.quiet { "The price depends on the upstream model or the target. Run `gateway model price list` to see it." } }
+        @for price in prices {
             p {
-                "$" (per_million(&price["input_nano_usd_per_1k"])) " per million input tokens, $"
-                (per_million(&price["output_nano_usd_per_1k"])) " per million output tokens."
-                @if price["source"] == "builtin" { " Built-in list price at " (text(&price["host"])) ", as of " (text(&price["as_of"])) "." }
+                "$" (per_million(price.input_nano_usd_per_1k)) " per million input tokens, $"
+                (per_million(price.output_nano_usd_per_1k)) " per million output tokens."
+                @if price.source == "builtin" { " Built-in list price at " (or_dash(price.host.as_ref())) ", as of " (or_dash(price.as_of.as_ref())) "." }
             }
-            @for field in &OPTIONAL_PRICES { @if let Some((nano_usd, (_, factor, what))) = price[field.name].as_u64().zip(describe(field)) {
+            @for field in &OPTIONAL_PRICES { @if let Some((nano_usd, (_, factor, what))) = price.optional.get(field.name).zip(describe(field)) {
                 p { "$" (Dollars(nano_usd.saturating_mul(factor))) " per " (what) "." }
             } }
-            @for image in entries(price, "images") {
-                p { "$" (Dollars(image["nano_usd"].as_u64().unwrap_or(0))) " per image: " (text(&image["quality"])) " " (text(&image["size"])) "." }
+            @for image in &price.images {
+                p { "$" (Dollars(image.nano_usd)) " per image: " (image.quality) " " (image.size) "." }
             }
         }
     }

@@ -1,106 +1,110 @@
 //! The status of one model: its limits in effect, its targets' circuit breakers and its queue times.
 
 use crate::admin::url_segment;
-use crate::formatting::{count, plural, text, took};
-use crate::layout::{button, entries, table};
+use crate::formatting::{count, or_dash, plural, took};
+use crate::layout::{button, items, table};
 use crate::overview::queued_keys;
 use crate::view::View;
+use admin_api::diagnostics::activity::{self, ActivityQuery};
+use admin_api::limits::pools::{self, ModelLimitValues, ModelLimits, ModelLimitsQuery};
+use admin_api::models::circuits::{self, CircuitBreaker};
+use admin_api::models::definitions::ModelTarget;
+use admin_api::spend::usage::{self, ListUsageQuery, UsageRecordList};
 use maud::{Markup, html};
-use serde_json::Value;
 
 /// The number of recent calls that the queue times are computed from.
-const LAST_CALLS: usize = 200;
+const LAST_CALLS: u64 = 200;
 
-const LIMITS: [(&str, &str); 7] = [
-    ("concurrent", "concurrent"),
-    ("rps", "requests per second"),
-    ("rpm", "RPM"),
-    ("tokens_per_sec", "tokens per second"),
-    ("tokens_per_min", "TPM"),
-    ("input_tokens_per_min", "input TPM"),
-    ("output_tokens_per_min", "output TPM"),
-];
-
-/// A limit's name in `sources`, its label, and its fields with their units.
-type SourcedLimit = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
-
-const SOURCED_LIMITS: [SourcedLimit; 5] = [
-    ("requests", "Requests", &[("rps", " per second"), ("rpm", " per minute")]),
-    ("tokens", "Tokens", &[("tokens_per_sec", " per second"), ("tokens_per_min", " per minute")]),
-    ("input_tokens", "Input tokens", &[("input_tokens_per_min", " per minute")]),
-    ("output_tokens", "Output tokens", &[("output_tokens_per_min", " per minute")]),
-    ("concurrent", "Concurrent requests", &[("concurrent", "")]),
-];
-
-pub(crate) async fn section(view: &View, name: &str, model: &Value) -> Markup {
-    let pool_path = format!("/pools/{}?stale=true", url_segment(name));
-    let calls_path = format!("/usage?latest=true&limit={LAST_CALLS}&model={}", url_segment(name));
-    let (pool, circuits, activity, calls) = tokio::join!(
-        view.admin.fetch(&pool_path),
-        view.admin.get("/circuits"),
-        view.admin.get("/activity?all_nodes=true"),
-        view.admin.get(&calls_path),
+pub(crate) async fn section(view: &View, name: &str, model_targets: &[ModelTarget]) -> Markup {
+    let latest =
+        ListUsageQuery { latest: true, limit: Some(LAST_CALLS), model: Some(name.to_owned()), ..Default::default() };
+    let (pool, circuits, activity, records) = tokio::join!(
+        view.admin.fetch(pools::GET.with_query(&ModelLimitsQuery { stale: true }).at(name)),
+        view.admin.get(circuits::LIST.request()),
+        view.admin.get(activity::GET.with_query(&ActivityQuery { all_nodes: true })),
+        view.admin.get(usage::LIST.with_query(&latest)),
     );
-    let pool = pool.unwrap_or_default();
-    let limits = LIMITS.iter().filter_map(|(field, said)| {
-        pool["limits"][field].as_u64().filter(|most| *most > 0).map(|most| format!("{} {said}", count(most)))
-    });
-    let limits: Vec<String> = limits.collect();
+    let pool = pool.ok();
+    let limits = pool.as_ref().map(|pool| describe_limits(&pool.limits)).unwrap_or_default();
     html! {
         p {
             @if limits.is_empty() { "This model has no limits." } @else { "Limits: " (limits.join(", ")) "." }
-            @if let Some(running) = pool["usage"]["in_flight"].as_u64() { " Running now: " (count(running)) "." }
+            @if let Some(pool) = &pool { " Running now: " (count(pool.usage.in_flight)) "." }
         }
-        (limit_sources(&pool))
-        (targets(view, model, &circuits))
+        @if let Some(pool) = &pool { (limit_sources(pool)) }
+        (targets(view, model_targets, &circuits.unwrap_or_default().circuits))
         h2 { "Queue time" }
-        p { (queue_time_summary(&calls)) }
-        (queued_keys(&activity, Some(name)))
+        p { (queue_time_summary(records.as_ref())) }
+        (queued_keys(activity.as_ref(), Some(name)))
     }
 }
 
+/// Formats each limit that is set, with its unit.
+fn describe_limits(limits: &ModelLimitValues) -> Vec<String> {
+    let values = [
+        (limits.concurrent, "concurrent"),
+        (limits.rps, "requests per second"),
+        (limits.rpm, "RPM"),
+        (limits.tokens_per_sec, "tokens per second"),
+        (limits.tokens_per_min, "TPM"),
+        (limits.input_tokens_per_min, "input TPM"),
+        (limits.output_tokens_per_min, "output TPM"),
+    ];
+    let describe =
+        |(value, unit): (Option<u64>, &str)| Some(format!("{} {unit}", count(value.filter(|value| *value > 0)?)));
+    values.into_iter().filter_map(describe).collect()
+}
+
 /// Renders each limit in effect with its source.
-fn limit_sources(pool: &Value) -> Markup {
-    let row = |(limit, label, units): &SourcedLimit| {
-        let source = match pool["sources"][limit].as_str()? {
+fn limit_sources(pool: &ModelLimits) -> Markup {
+    let limits = &pool.limits;
+    let per_second = |value: Option<u64>| value.map(|value| format!("{} per second", count(value)));
+    let per_minute = |value: Option<u64>| value.map(|value| format!("{} per minute", count(value)));
+    // Each limit's name in `sources`, its label and its value.
+    let values = [
+        ("requests", "Requests", per_second(limits.rps).or(per_minute(limits.rpm))),
+        ("tokens", "Tokens", per_second(limits.tokens_per_sec).or(per_minute(limits.tokens_per_min))),
+        ("input_tokens", "Input tokens", per_minute(limits.input_tokens_per_min)),
+        ("output_tokens", "Output tokens", per_minute(limits.output_tokens_per_min)),
+        ("concurrent", "Concurrent requests", limits.concurrent.map(count)),
+    ];
+    let row = |(limit, label, value): (&str, &str, Option<String>)| {
+        let source = match pool.sources.get(limit)?.as_str() {
             "file" => "Config file".to_owned(),
             "model" => "Model settings".to_owned(),
             "override" => "Override (console, CLI or another node's file)".to_owned(),
-            _ => text(&pool["set_by"][limit]),
+            _ => or_dash(pool.set_by.get(limit)),
         };
-        let value =
-            units.iter().find_map(|(field, unit)| Some(format!("{}{unit}", count(pool["limits"][field].as_u64()?))));
-        let value = value.unwrap_or_else(|| "Unlimited".to_owned());
-        Some(vec![html! { (label) }, html! { (value) }, html! { (source) }])
+        Some(vec![html! { (label) }, html! { (value.as_deref().unwrap_or("Unlimited")) }, html! { (source) }])
     };
-    let rows: Vec<Vec<Markup>> = SOURCED_LIMITS.iter().filter_map(row).collect();
-    html! { @if !rows.is_empty() { (table(&["Limit", "In effect", "Source"], pool, &rows, &html! {})) } }
+    let rows: Vec<Vec<Markup>> = values.into_iter().filter_map(row).collect();
+    html! { @if !rows.is_empty() { (table(&["Limit", "In effect", "Source"], true, &rows, &html! {})) } }
 }
 
-fn targets(view: &View, model: &Value, circuits: &Value) -> Markup {
-    let row = |target: &Value| {
-        let name = text(&target["name"]);
-        let circuit = entries(circuits, "circuits").find(|circuit| circuit["target"] == target["name"]);
-        let state = circuit.map_or_else(|| "unknown".to_owned(), |circuit| text(&circuit["state"]));
-        let is_ill = circuit.is_some() && state != "closed";
+fn targets(view: &View, targets: &[ModelTarget], circuits: &[CircuitBreaker]) -> Markup {
+    let row = |target: &ModelTarget| {
+        let name = &target.name;
+        let circuit = circuits.iter().find(|circuit| circuit.target == *name);
+        let state = circuit.map_or("unknown", |circuit| &circuit.state);
+        let is_unavailable = circuit.is_some() && state != "closed";
         vec![
             html! { (name) },
             html! {
-                @if is_ill { span.badge.bad { "Unavailable" } " " } @else if circuit.is_some() { span.badge.good { "Healthy" } " " }
+                @if is_unavailable { span.badge.bad { "Unavailable" } " " } @else if circuit.is_some() { span.badge.good { "Healthy" } " " }
                 span.small { "circuit breaker " (state.replace('_', "-")) }
             },
-            html! { @if is_ill { (button(view, &format!("put /circuits/{}", url_segment(&name)), &[("state", "closed")], "Reset circuit breaker")) } },
+            html! { @if is_unavailable { (button(view, &format!("put /circuits/{}", url_segment(name)), &[("state", "closed")], "Reset circuit breaker")) } },
         ]
     };
-    let rows: Vec<Vec<Markup>> = entries(model, "targets").map(row).collect();
-    table(&["Target", "Status", ""], model, &rows, &html! { "This model has no targets." })
+    let rows: Vec<Vec<Markup>> = targets.iter().map(row).collect();
+    table(&["Target", "Status", ""], true, &rows, &html! { "This model has no targets." })
 }
 
-fn queue_time_summary(calls: &Value) -> String {
-    let mut waits: Vec<u64> = entries(calls, "usage").filter_map(|call| call["queue_wait_us"].as_u64()).collect();
+fn queue_time_summary(records: Option<&UsageRecordList>) -> String {
+    let mut waits: Vec<u64> = items(records, |list| &list.usage).iter().map(|record| record.queue_wait_us).collect();
     waits.sort_unstable();
     match waits.last() {
-        None if calls.is_null() => "Queue times are unavailable right now.".to_owned(),
+        None if records.is_none() => "Queue times are unavailable right now.".to_owned(),
         None => "No recent requests.".to_owned(),
         Some(0) => format!("No queueing in the last {}.", plural(waits.len() as u64, "request")),
         Some(longest) => {
@@ -113,18 +117,17 @@ fn queue_time_summary(calls: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use admin_api::spend::usage::UsageRecord;
 
     #[test]
     fn waits_are_reported_as_median_and_maximum() {
-        let of = |all: &[u64]| {
-            queue_time_summary(
-                &json!({ "usage": all.iter().map(|us| json!({ "queue_wait_us": us })).collect::<Vec<_>>() }),
-            )
+        let summarize = |waits: &[u64]| {
+            let usage = waits.iter().map(|&queue_wait_us| UsageRecord { queue_wait_us, ..Default::default() });
+            queue_time_summary(Some(&UsageRecordList { usage: usage.collect(), next: None }))
         };
-        assert_eq!(of(&[2_500_000, 0, 40_000]), "Last 3 requests: p50 40 ms, max 2.5 s");
-        assert_eq!(of(&[0, 0]), "No queueing in the last 2 requests.");
-        assert_eq!(of(&[]), "No recent requests.");
-        assert!(queue_time_summary(&Value::Null).contains("unavailable"));
+        assert_eq!(summarize(&[2_500_000, 0, 40_000]), "Last 3 requests: p50 40 ms, max 2.5 s");
+        assert_eq!(summarize(&[0, 0]), "No queueing in the last 2 requests.");
+        assert_eq!(summarize(&[]), "No recent requests.");
+        assert!(queue_time_summary(None).contains("unavailable"));
     }
 }

@@ -1,37 +1,42 @@
 //! The Models pages: the models with their targets and limits, and a form to add a model.
 
 use crate::admin::{ConsoleError, url_segment};
-use crate::formatting::{quota_name, text};
-use crate::layout::{Page, button, entries, field, form, required_field, table};
+use crate::formatting::{list_or_dash, quota_name, text};
+use crate::layout::{Page, button, field, form, items, required_field, table};
 use crate::view::View;
+use admin_api::JsonObject;
+use admin_api::models::circuits;
+use admin_api::models::definitions::{self, ModelDetails, ModelListEntry};
+use admin_api::spend::prices;
 use maud::{Markup, html};
 use serde_json::Value;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let (models, circuits) = tokio::join!(view.admin.get("/models"), view.admin.get("/circuits"));
-    let rows: Vec<Vec<Markup>> = entries(&models, "models")
-        .map(|model| {
-            let name = text(&model["name"]);
-            let targets = entries(model, "targets").map(|target| {
-                let name = &target["name"];
-                let circuit = entries(&circuits, "circuits").find(|circuit| circuit["target"] == *name);
-                let state = circuit.map_or("unknown".to_owned(), |circuit| text(&circuit["state"]));
-                let at = target["base_url"].as_str().filter(|url| !url.is_empty()).unwrap_or("built in");
-                let regions = &target["computes_in"];
-                html! { div { (at) @if !regions[0].is_null() { " " span.quiet { "in " (text(regions)) } } @if state != "closed" { " " strong.bad { "circuit breaker " (state.replace('_', "-")) } } } }
+    let (models, circuits) =
+        tokio::join!(view.admin.get(definitions::LIST.request()), view.admin.get(circuits::LIST.request()));
+    let circuits = circuits.unwrap_or_default().circuits;
+    let rows: Vec<Vec<Markup>> = items(models.as_ref(), |list| &list.models)
+        .iter()
+        .map(|ModelListEntry { summary: model, has_price }| {
+            let targets = model.targets.iter().map(|target| {
+                let circuit = circuits.iter().find(|circuit| circuit.target == target.name);
+                let state = circuit.map_or("unknown", |circuit| &circuit.state);
+                let url = if target.base_url.is_empty() { "built in" } else { &target.base_url };
+                let regions = &target.computes_in;
+                html! { div { (url) @if !regions.is_empty() { " " span.quiet { "in " (regions.join(", ")) } } @if state != "closed" { " " strong.bad { "circuit breaker " (state.replace('_', "-")) } } } }
             });
             vec![
-                html! { a href=(format!("/console/models/{}", url_segment(&name))) { (name) } },
+                html! { a href=(format!("/console/models/{}", url_segment(&model.name))) { (model.name) } },
                 html! { @for target in targets { (target) } },
-                html! { (text(&model["fallback"])) },
-                html! { @if model["has_price"] == true { "set" } @else { strong.warn { "none" } } },
-                html! { (origin_label(&model["from"])) },
+                html! { (list_or_dash(&model.fallback)) },
+                html! { @if *has_price { "set" } @else { strong.warn { "none" } } },
+                html! { (origin_label(&model.from)) },
             ]
         })
         .collect();
     let live = html! {
-        (table(&["Model", "Base URL", "Fallbacks", "Price", "Set in"], &models, &rows, &html! { "No models yet. Add one below." }))
-        @for problem in entries(&models, "problems") { p.trouble { "Not served by this node: " (text(problem)) } }
+        (table(&["Model", "Base URL", "Fallbacks", "Price", "Set in"], models.is_some(), &rows, &html! { "No models yet. Add one below." }))
+        @for problem in items(models.as_ref(), |list| &list.problems) { p.trouble { "Not served by this node: " (problem) } }
     };
     let fields = html! {
         div.fields {
@@ -73,32 +78,41 @@ fn cloud(table: &str) -> Markup {
     }
 }
 
-fn origin_label(origin: &Value) -> &'static str {
-    match origin.as_str() {
-        Some("file") => "the configuration file",
-        Some("cluster") => "the cluster",
-        Some("cluster_over_file") => "the cluster (overrides the configuration file)",
+fn origin_label(origin: &str) -> &'static str {
+    match origin {
+        "file" => "the configuration file",
+        "cluster" => "the cluster",
+        "cluster_over_file" => "the cluster (overrides the configuration file)",
         _ => "–",
     }
 }
 
+/// Returns the target tables in a model's settings, which have the format of the configuration file.
+fn target_tables(model: &ModelDetails) -> impl Iterator<Item = (String, &JsonObject)> {
+    let tables = model.set.get("targets").and_then(Value::as_array).into_iter().flatten();
+    tables.filter_map(|table| Some((text(&table["name"]), table.as_object()?)))
+}
+
 pub(crate) async fn detail_page(view: &View, name: &str) -> Result<Page, ConsoleError> {
     let path = format!("/models/{}", url_segment(name));
-    let model = view.admin.fetch(&path).await?;
-    let (now, prices) = tokio::join!(crate::model_status::section(view, name, &model), view.admin.get("/prices"));
+    let model = view.admin.fetch(definitions::GET.request().at(name)).await?;
+    let (now, prices) = tokio::join!(
+        crate::model_status::section(view, name, &model.summary.targets),
+        view.admin.get(prices::LIST.request())
+    );
     let (replicas, guarantees) = crate::replicas::parts(view, name, &model).await;
-    let is_ours = model["from"] != "file";
-    let settings = |table: &Value| -> Markup {
-        let all = table.as_object().into_iter().flatten().filter(|(key, _)| *key != "targets");
+    let is_ours = model.summary.from != "file";
+    let settings = |table: &JsonObject| -> Markup {
+        let all = table.iter().filter(|(key, _)| *key != "targets");
         html! { dl { @for (key, value) in all { dt { (quota_name(key)) } dd { (text(value)) } } } }
     };
     let live = html! {
-        p.quiet { "Set in " (origin_label(&model["from"])) "." }
+        p.quiet { "Set in " (origin_label(&model.summary.from)) "." }
         (now)
         (replicas)
-        h2 { "Settings" } (settings(&model["set"]))
-        @for target in entries(&model["set"], "targets") { h3 { "Target " (text(&target["name"])) } (settings(target)) }
-        h2 { "Price" } (crate::model_price::current(&prices, name))
+        h2 { "Settings" } (settings(&model.set))
+        @for (target, table) in target_tables(&model) { h3 { "Target " (target) } (settings(table)) }
+        h2 { "Price" } (crate::model_price::current(prices.as_ref(), name))
     };
     let limits = [
         ("tokens_per_min", "Tokens per minute"),
@@ -125,11 +139,10 @@ pub(crate) async fn detail_page(view: &View, name: &str) -> Result<Page, Console
 }
 
 /// Renders the buttons that delete a model's targets, and the form that adds a target.
-fn targets(view: &View, path: &str, model: &Value) -> Markup {
+fn targets(view: &View, path: &str, model: &ModelDetails) -> Markup {
     let call = format!("put {path}");
     html! {
-        @for target in entries(&model["set"], "targets") {
-            @let name = text(&target["name"]);
+        @for (name, _) in target_tables(model) {
             (button(view, &call, &[("without_target", name.as_str()), ("untested:flag", "yes")], &format!("Delete target {name}")))
         }
         (form(view, &call, &html! {

@@ -1,93 +1,118 @@
 //! The My usage page: the user's usage and remaining limits, available models and their prices, and the user's own
 //! keys.
 
-use crate::admin::url_segment;
 use crate::explanation;
-use crate::formatting::{cost, count, rate_limits, text, time};
-use crate::layout::{Page, button, entries, field, form, table};
+use crate::formatting::{cost, count, rate_limits, time, time_or_dash};
+use crate::layout::{Page, button, field, form, items, table};
 use crate::outcomes;
 use crate::scope_page::quota_gauges;
 use crate::view::View;
-use http::Method;
+use admin_api::access::me::{self, CallerLimit, CallerUsage, Me, PersonalKeyList};
+use admin_api::diagnostics::explanations::{self, ExplainRequestQuery};
+use admin_api::limits::quotas::QuotaStatus;
 use maud::{Markup, html};
-use serde_json::{Value, json};
 
 pub(crate) async fn page(view: &View) -> Page {
     if let Some(asked) = view.param("why") {
         return explanation_page(view, asked).await;
     }
-    let me = view.admin.get("/me").await;
-    let makes_keys = me["makes_keys"] == true;
-    let keys = if makes_keys { view.admin.get("/me/keys").await } else { Value::Null };
-    let said = |name: &str| me[name].as_str().map(str::to_owned);
+    let me = view.admin.get(me::GET.request()).await;
+    let models = models(me.as_ref());
+    let me = me.unwrap_or_default();
+    let can_create_keys = me.makes_keys == Some(true);
+    let keys = if can_create_keys { view.admin.get(me::LIST_KEYS.request()).await } else { None };
     let live = html! {
-        p.quiet { @if let Some(user) = said("user") { "Signed in as " (user) ". " }
-            @if let Some(team) = said("team") { "Your requests are charged to team " strong { (team) } "." } }
-        @if me["admin"] == true { p { "The admin key has no limits." } }
-        @for (of, title) in [("key", "This key"), ("user", "All your keys combined"), ("team", "Your team")] {
-            @let limits: Vec<&Value> = entries(&me, "limits").filter(|limit| limit["whose"]["of"] == of).collect();
-            @let quotas: Vec<&Value> = limits.iter().copied().filter(|limit| limit["quota"].is_string()).collect();
-            @let rates = rate_limits(|name| limits.iter().find(|limit| limit["limit_of"] == name)?["limit"].as_u64());
+        p.quiet { @if let Some(user) = me.user.value() { "Signed in as " (user) ". " }
+            @if let Some(team) = me.team.value() { "Your requests are charged to team " strong { (team) } "." } }
+        @if me.admin { p { "The admin key has no limits." } }
+        @for (kind, title) in [("key", "This key"), ("user", "All your keys combined"), ("team", "Your team")] {
+            @let limits: Vec<&CallerLimit> = me.limits.iter().filter(|limit| limit.whose.of == kind).collect();
+            @let quotas: Vec<QuotaStatus> = limits.iter().copied().filter_map(quota_status).collect();
+            @let rates = rate_limits(|name| Some(limits.iter().find(|limit| limit.limit_of.as_deref() == Some(name))?.limit));
             @if !limits.is_empty() { h2 { (title) } }
             @if let Some(rates) = rates { p { "Rate limits: " (rates) } }
-            @if !quotas.is_empty() { (quota_gauges(&json!({ "quotas": quotas }))) }
+            @if !quotas.is_empty() { (quota_gauges(&quotas, "")) }
         }
-        @if me["admin"] != true { h2 { "Usage this month" } (usage_summary(&me["used"])) }
-        @if makes_keys { h2 { "Your keys" } (own_keys(view, &keys)) }
-        h2 { "Available models" } (models(&me))
+        @if !me.admin { h2 { "Usage this month" } (usage_summary(me.used.value())) }
+        @if can_create_keys { h2 { "Your keys" } (own_keys(view, keys.as_ref())) }
+        h2 { "Available models" } (models)
     };
-    Page::new("My usage", live).with_static(html! { section { h2 { "Explain a rejected or slow request" } (explanation::search("/console/me", None)) } (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).refresh_every(10)
+    let forms = html! {
+        section { h2 { "Explain a rejected or slow request" } (explanation::search("/console/me", None)) }
+        @if can_create_keys { (teams(view, &me)) (new_key(view, &keys.unwrap_or_default())) }
+    };
+    Page::new("My usage", live).with_static(forms).refresh_every(10)
+}
+
+/// Returns the status of a limit that is a quota, or `None` for a rate limit.
+fn quota_status(limit: &CallerLimit) -> Option<QuotaStatus> {
+    Some(QuotaStatus {
+        quota: limit.quota.clone()?,
+        limit: limit.limit,
+        soft: limit.soft.unwrap_or_default(),
+        used: limit.used.unwrap_or_default(),
+        pending: limit.pending.unwrap_or_default(),
+        left: limit.left.unwrap_or_default(),
+        window: limit.window.unwrap_or_default(),
+        used_before: limit.used_before.unwrap_or_default(),
+        resets_at: limit.resets_at.value().cloned(),
+        spent_at_this_pace: limit.spent_at_this_pace.value().cloned(),
+        models: limit.models.clone(),
+        extra: None,
+    })
 }
 
 /// Explains one of the user's own requests. A team lead can also look up the team's requests by ID.
-async fn explanation_page(view: &View, asked: &str) -> Page {
-    let path = match asked.contains("req_") {
-        true if view.is_lead() => format!("/why?id={}", url_segment(asked)),
-        true => format!("/me/why?id={}", url_segment(asked)),
-        false => format!("/me/why?at={}", url_segment(asked)),
+async fn explanation_page(view: &View, id_or_time: &str) -> Page {
+    let by_id = ExplainRequestQuery { id: Some(id_or_time.to_owned()), ..Default::default() };
+    let by_time = ExplainRequestQuery { at: Some(id_or_time.to_owned()), ..Default::default() };
+    let request = match id_or_time.contains("req_") {
+        true if view.is_lead() => explanations::EXPLAIN.with_query(&by_id),
+        true => explanations::EXPLAIN_OWN.with_query(&by_id),
+        false => explanations::EXPLAIN_OWN.with_query(&by_time),
     };
-    let live = match view.admin.call(Method::GET, &path, None).await {
-        Ok(told) => explanation::render(&told),
-        Err(refused) => html! { p.trouble { (refused.message) } },
+    let live = match view.admin.call(request).await {
+        Ok(explanation) => explanation::render(&explanation),
+        Err(error) => html! { p.trouble { (error.message) } },
     };
-    Page::new("Request details", live).with_header(explanation::search("/console/me", Some(asked))).refresh_every(0)
+    let search = explanation::search("/console/me", Some(id_or_time));
+    Page::new("Request details", live).with_header(search).refresh_every(0)
 }
 
-fn usage_summary(used: &Value) -> Markup {
-    let rows: Vec<Vec<Markup>> = entries(used, "models")
-        .map(|one| {
+fn usage_summary(usage: Option<&CallerUsage>) -> Markup {
+    let rows: Vec<Vec<Markup>> = items(usage, |usage| &usage.models)
+        .iter()
+        .map(|group| {
             let cells = vec![
-                html! { (one["model"].as_str().filter(|name| !name.is_empty()).unwrap_or("(none)")) },
-                html! { (cost(one["cost_nano_usd"].as_i64().unwrap_or(0))) },
-                html! { (count(one["charged_tokens"].as_u64().unwrap_or(0))) },
-                html! { (count(one["calls"].as_u64().unwrap_or(0))) },
+                html! { (group.model.as_deref().filter(|name| !name.is_empty()).unwrap_or("(none)")) },
+                html! { (cost(group.totals.cost_nano_usd)) },
+                html! { (count(group.totals.charged_tokens)) },
+                html! { (count(group.totals.calls)) },
             ];
-            outcomes::row(cells, one)
+            outcomes::row(cells, &group.totals)
         })
         .collect();
-    table(&outcomes::head(&["Model", "Cost", "Tokens", "Requests"]), used, &rows, &html! { "Nothing yet." })
+    table(&outcomes::head(&["Model", "Cost", "Tokens", "Requests"]), usage.is_some(), &rows, &html! { "Nothing yet." })
 }
 
-fn own_keys(view: &View, keys: &Value) -> Markup {
-    let rows: Vec<Vec<Markup>> = entries(keys, "keys").map(|key| {
-        let address = format!("/me/keys/{}", text(&key["id"]));
+fn own_keys(view: &View, keys: Option<&PersonalKeyList>) -> Markup {
+    let rows: Vec<Vec<Markup>> = items(keys, |list| &list.keys).iter().map(|key| {
+        let address = format!("/me/keys/{}", key.id);
         vec![
-            html! { (text(&key["name"])) @if !key["suspended_at"].is_null() { " " span.badge.warn { "suspended" } } },
-            html! { code { (text(&key["prefix"])) "…" } },
-            time(&key["created_at"]),
-            time(&key["expires_at"]),
+            html! { (key.name) @if key.suspended_at.is_some() { " " span.badge.warn { "suspended" } } },
+            html! { code { (key.prefix) "…" } },
+            time(&key.created_at),
+            time_or_dash(key.expires_at.as_ref()),
             html! { div.row { (button(view, &format!("post {address}/rotate"), &[], "Rotate key")) (button(view, &format!("delete {address}"), &[], "Revoke key")) } },
         ]
     }).collect();
-    table(&["Name", "Prefix", "Created", "Expires", ""], keys, &rows, &html! { "You have no keys yet." })
+    table(&["Name", "Prefix", "Created", "Expires", ""], keys.is_some(), &rows, &html! { "You have no keys yet." })
 }
 
-fn new_key(view: &View, keys: &Value) -> Markup {
-    let had = entries(keys, "keys").count() as u64;
-    let most = keys["most"].as_u64().unwrap_or(0);
+fn new_key(view: &View, list: &PersonalKeyList) -> Markup {
     html! { section { h2 { "New key" }
-        @if most == 0 { p.quiet { "Ask your team lead to create a key for you." } }
-        @else if had >= most { p.quiet { "You have the maximum number of keys that your team allows. Revoke one first." } }
+        @if list.most == 0 { p.quiet { "Ask your team lead to create a key for you." } }
+        @else if list.keys.len() as u64 >= list.most { p.quiet { "You have the maximum number of keys that your team allows. Revoke one first." } }
         @else { (form(view, "post /me/keys", &html! { div.fields {
             (field("Name", "name", "my-editor"))
             (field("Allowed models (comma-separated)", "models:texts", "all of the team's models"))
@@ -96,33 +121,32 @@ fn new_key(view: &View, keys: &Value) -> Markup {
     } }
 }
 
-fn models(me: &Value) -> Markup {
-    let price = |model: &Value, name: &str| {
-        model[name].as_str().map_or_else(|| "unknown".to_owned(), |price| format!("${price}"))
-    };
-    let rows: Vec<Vec<Markup>> = entries(me, "models")
+fn models(me: Option<&Me>) -> Markup {
+    let price = |price: Option<&String>| html! { @if let Some(price) = price { "$" (price) } @else { "unknown" } };
+    let rows: Vec<Vec<Markup>> = items(me, |me| &me.models)
+        .iter()
         .map(|model| {
             vec![
-                html! { (text(&model["name"])) },
-                html! { (price(model, "input_usd_per_million")) },
-                html! { (price(model, "output_usd_per_million")) },
+                html! { (model.name) },
+                price(model.input_usd_per_million.as_ref()),
+                price(model.output_usd_per_million.as_ref()),
             ]
         })
         .collect();
     table(
         &["Model", "Input price per million tokens", "Output price per million tokens"],
-        me,
+        me.is_some(),
         &rows,
         &html! { "None yet." },
     )
 }
 
 /// Renders the form with which a member of several teams chooses the team that pays.
-fn teams(view: &View, me: &Value) -> Markup {
-    let all: Vec<String> = entries(me, "teams").map(text).collect();
-    html! { @if all.len() > 1 && me["makes_keys"] == true {
+fn teams(view: &View, me: &Me) -> Markup {
+    let teams = me.teams.as_deref().unwrap_or_default();
+    html! { @if teams.len() > 1 {
         section { h2 { "Billing team" } (form(view, "post /me/team", &html! { div.row {
-            label { "Team" select name="team" { @for team in &all { option selected[me["team"] == **team] { (team) } } } }
+            label { "Team" select name="team" { @for team in teams { option selected[me.team.value() == Some(team)] { (team) } } } }
             button { "Save" }
         } })) }
     } }

@@ -1,16 +1,18 @@
 //! The columns that usage tables have for the outcomes of requests.
 
 use crate::formatting::count;
+use admin_api::spend::usage_summary::UsageTotals;
 use maud::{Markup, html};
-use serde_json::Value;
 
-/// Column headings, and the fields of a usage total that they show.
-const COLUMNS: [(&str, &str); 5] = [
-    ("Succeeded", "ok"),
-    ("Upstream errors", "provider_errors"),
-    ("Interrupted", "interrupted"),
-    ("Rejected", "rejected"),
-    ("Unreachable", "unreachable"),
+/// A column's heading, and the field of a usage total that it shows.
+type Column = (&'static str, fn(&UsageTotals) -> u64);
+
+const COLUMNS: [Column; 5] = [
+    ("Succeeded", |totals| totals.ok),
+    ("Upstream errors", |totals| totals.provider_errors),
+    ("Interrupted", |totals| totals.interrupted),
+    ("Rejected", |totals| totals.rejected),
+    ("Unreachable", |totals| totals.unreachable),
 ];
 
 /// Returns these headings, followed by the headings of the outcomes.
@@ -19,7 +21,7 @@ pub(crate) fn head(first: &[&'static str]) -> Vec<&'static str> {
 }
 
 /// Returns these cells, followed by the outcomes of a usage total.
-pub(crate) fn row(mut first: Vec<Markup>, total: &Value) -> Vec<Markup> {
-    first.extend(COLUMNS.map(|(_, field)| html! { (count(total[field].as_u64().unwrap_or(0))) }));
+pub(crate) fn row(mut first: Vec<Markup>, totals: &UsageTotals) -> Vec<Markup> {
+    first.extend(COLUMNS.map(|(_, field)| html! { (count(field(totals))) }));
     first
 }

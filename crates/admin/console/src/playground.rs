@@ -1,14 +1,14 @@
 //! The Playground page: sends a prompt to any model as a client would, and shows equivalent code. The browser calls the
 //! gateway directly with an API key.
 
-use crate::formatting::text;
-use crate::layout::{Page, entries, field, form};
+use crate::layout::{Page, field, form};
 use crate::view::View;
+use admin_api::models::definitions;
 use maud::html;
 
 pub(crate) async fn page(view: &View) -> Page {
-    let models = view.admin.get("/models").await;
-    let names: Vec<String> = entries(&models, "models").map(|model| text(&model["name"])).collect();
+    let models = view.admin.get(definitions::LIST.request()).await.unwrap_or_default().models;
+    let names: Vec<String> = models.into_iter().map(|model| model.summary.name).collect();
     let asked = view.param("model");
     let live = html! {
         form #play data-plain {

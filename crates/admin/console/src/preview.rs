@@ -2,12 +2,15 @@
 //! same replay.
 
 use crate::admin::Admin;
-use crate::formatting::{count, money, text, time, took};
-use crate::layout::{Page, entries, table};
+use crate::formatting::{count, money, time, took};
+use crate::layout::{Page, table};
 use crate::view::View;
+use admin_api::TimeRange;
+use admin_api::diagnostics::advice::{self, Advice, AdviceQuery, LimitAdvice};
+use admin_api::diagnostics::preview::{self, KeyPreview, Preview, PreviewChange, PreviewComparison, PreviewRequest};
 use http::Method;
 use maud::{Markup, html};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use store::identity::LIMITS;
 
 /// The maximum number of requests from the last seven days that a page replays. The CLI replays all of them.
@@ -36,68 +39,80 @@ pub(crate) async fn for_change(
     if !changes_limit {
         return None;
     }
-    let asked =
-        json!({ "changes": [{ "method": method.as_str(), "path": path, "body": body }], "requests_max": REQUESTS_MAX });
-    match admin.call(Method::POST, "/preview", Some(&asked)).await {
-        Ok(preview) => (preview["requests_touched"] != 0).then(|| render_preview(&preview)),
+    let change = PreviewChange { method: method.to_string(), path: path.to_owned(), body: Some(body.clone()) };
+    let request =
+        PreviewRequest { changes: vec![change], requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
+    match admin.call(preview::RUN.with_body(&request)).await {
+        Ok(preview) => (preview.requests_touched != 0).then(|| render_preview(&preview)),
         // If the change is invalid, the real call reports the error.
-        Err(refused) if refused.status.is_client_error() => None,
-        Err(refused) => Some(html! { p.trouble { "The preview is unavailable right now. " (refused.message) } }),
+        Err(error) if error.status.is_client_error() => None,
+        Err(error) => Some(html! { p.trouble { "The preview is unavailable right now. " (error.message) } }),
     }
 }
 
-fn render_preview(preview: &Value) -> Markup {
-    let row = |one: &Value| {
-        let both = |field: &str, shown: &dyn Fn(u64) -> String| {
-            let [today, changed] = ["today", "changed"].map(|run| shown(one[run][field].as_u64().unwrap_or(0)));
-            let [least, most] = [0, 1].map(|end| shown(one["range"][field][end].as_u64().unwrap_or(0)));
+fn render_preview(preview: &Preview) -> Markup {
+    let row = |key: &KeyPreview| {
+        let PreviewComparison { today, changed, range, is_close, .. } = &key.comparison;
+        let compare = |values: [u64; 2], range: Option<[u64; 2]>, format: fn(u64) -> String| {
+            let [today, changed] = values.map(format);
             html! {
                 @if today == changed { (today) } @else { (today) " → " strong { (changed) } }
-                @if one["is_close"] == false && least != most { " (" (least) " to " (most) ")" }
+                @if let Some([min, max]) = range.map(|range| range.map(format)) {
+                    @if !is_close && min != max { " (" (min) " to " (max) ")" }
+                }
             }
         };
+        let milliseconds = |ms: u64| took(ms.saturating_mul(1_000));
         vec![
-            html! { (text(&one["key"])) },
-            both("refused", &count),
-            both("wait_median_ms", &|ms| took(ms.saturating_mul(1_000))),
-            both("cost_nano_usd", &money),
+            html! { (key.key) },
+            compare([today.refused, changed.refused], Some(range.refused), count),
+            compare([today.wait_median_ms, changed.wait_median_ms], Some(range.wait_median_ms), milliseconds),
+            compare([today.cost_nano_usd, changed.cost_nano_usd], None, money),
         ]
     };
-    let rows: Vec<Vec<Markup>> = entries(preview, "keys").take(LINES_MAX).map(row).collect();
+    let rows: Vec<Vec<Markup>> = preview.keys.iter().take(LINES_MAX).map(row).collect();
     html! {
-        h2 { "Since " (time(&preview["from"])) }
-        p { (text(&preview["summary"])) }
-        (table(&["Key", "Rejected", "Waiting", "Cost"], preview, &rows, &html! {}))
+        h2 { "Since " (time(&preview.from)) }
+        p { (preview.summary) }
+        (table(&["Key", "Rejected", "Waiting", "Cost"], true, &rows, &html! {}))
         p.small { "Values show current limits → proposed limits. Waiting is the median queue time." }
-        (notes(preview))
+        (notes(&preview.notes))
     }
 }
 
-fn notes(answer: &Value) -> Markup {
-    html! { @for note in entries(answer, "notes") { p.small { (text(note)) } } }
+fn notes(notes: &[String]) -> Markup {
+    html! { @for note in notes { p.small { (note) } } }
 }
 
 /// Renders the Limit recommendations page.
 pub(crate) async fn advice(view: &View) -> Page {
-    const SECTIONS: [(&str, &str); 5] = [
-        ("binds_daily", "Limits reached daily"),
-        ("binds_sometimes", "Limits reached occasionally"),
-        ("waits_behind", "Queue contention"),
-        ("would_save", "Suggested changes"),
-        ("never_binds", "Limits never reached"),
-    ];
-    let live = match view.admin.call(Method::GET, &format!("/advice?requests_max={REQUESTS_MAX}"), None).await {
-        Err(refused) => html! { p.trouble { (refused.message) } },
-        Ok(advice) => html! {
-            p { (count(advice["requests"].as_u64().unwrap_or(0))) " requests since " (time(&advice["from"])) ", replayed against the current limits." }
-            @for (list, title) in SECTIONS { @if entries(&advice, list).next().is_some() {
-                h2 { (title) }
-                ul { @for one in entries(&advice, list) {
-                    li { (text(&one["sentence"])) @if let Some(command) = one["command"].as_str() { " " code { (command) } } }
-                } }
-            } }
-            (notes(&advice))
-        },
+    let query = AdviceQuery { requests_max: Some(REQUESTS_MAX), time: TimeRange::default() };
+    let live = match view.admin.call(advice::GET.with_query(&query)).await {
+        Err(error) => html! { p.trouble { (error.message) } },
+        Ok(advice) => render_advice(&advice),
     };
     Page::new("Limit recommendations", live).refresh_every(0)
+}
+
+fn render_advice(advice: &Advice) -> Markup {
+    let limits = |limits: &[LimitAdvice]| limits.iter().map(|limit| html! { (limit.sentence) }).collect();
+    let queues = advice.waits_behind.iter().map(|queue| html! { (queue.sentence) });
+    let changes = advice.would_save.iter().map(|change| {
+        html! { (change.sentence) @if let Some(command) = &change.command { " " code { (command) } } }
+    });
+    let sections: [(&str, Vec<Markup>); 5] = [
+        ("Limits reached daily", limits(&advice.binds_daily)),
+        ("Limits reached occasionally", limits(&advice.binds_sometimes)),
+        ("Queue contention", queues.collect()),
+        ("Suggested changes", changes.collect()),
+        ("Limits never reached", limits(&advice.never_binds)),
+    ];
+    html! {
+        p { (count(advice.requests)) " requests since " (time(&advice.from)) ", replayed against the current limits." }
+        @for (title, items) in sections { @if !items.is_empty() {
+            h2 { (title) }
+            ul { @for item in items { li { (item) } } }
+        } }
+        (notes(&advice.notes))
+    }
 }

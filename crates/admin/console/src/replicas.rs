@@ -1,39 +1,43 @@
 //! The sections of a model's page that show its replicas and the capacity reserved for teams.
 
 use crate::admin::url_segment;
-use crate::formatting::{count, text, time};
-use crate::layout::{button, entries, field, form, table};
+use crate::formatting::{count, time, time_or_dash};
+use crate::layout::{button, field, form, items, table};
 use crate::view::View;
+use admin_api::limits::replicas::{self, CapacityReservation, Replica};
+use admin_api::models::definitions::ModelDetails;
 use maud::{Markup, html};
 use serde_json::Value;
 
 /// Renders the live part and the form. Both are empty for a model without replicas.
-pub(crate) async fn parts(view: &View, name: &str, model: &Value) -> (Markup, Markup) {
-    if model["set"]["replicas"].is_null() {
+pub(crate) async fn parts(view: &View, name: &str, model: &ModelDetails) -> (Markup, Markup) {
+    if model.set.get("replicas").is_none_or(Value::is_null) {
         return (html! {}, html! {});
     }
-    let set = view.admin.get(&format!("/replicas/{}", url_segment(name))).await;
+    let set = view.admin.get(replicas::GET.request().at(name)).await;
     let call = format!("put /guarantees/{}", url_segment(name));
-    let replicas: Vec<Vec<Markup>> = entries(&set, "replicas").map(replica).collect();
-    let guarantee = |one: &Value| {
-        let team = text(&one["team"]);
-        let from = one["from"].as_str().unwrap_or_default();
+    let replicas: Vec<Vec<Markup>> = items(set.as_ref(), |set| &set.replicas).iter().map(replica).collect();
+    let guarantee = |reservation: &CapacityReservation| {
+        let team = reservation.team.as_str();
+        let from = reservation.from.as_deref().unwrap_or_default();
         vec![
             html! { (team) },
-            html! { (text(&one["percent"])) "%" },
-            html! { @if from.is_empty() { "always" } @else { (time(&one["from"])) " to " (time(&one["until"])) } },
-            html! { (text(&one["running"])) },
-            button(view, &call, &[("team", &team), ("percent:count", "0"), ("from", from)], "Cancel reservation"),
+            html! { (reservation.percent) "%" },
+            html! { @if from.is_empty() { "always" } @else { (time(from)) " to " (time_or_dash(reservation.until.as_ref())) } },
+            html! { (reservation.running) },
+            button(view, &call, &[("team", team), ("percent:count", "0"), ("from", from)], "Cancel reservation"),
         ]
     };
-    let guarantees: Vec<Vec<Markup>> = entries(&set, "guarantees").map(guarantee).collect();
+    let guarantees: Vec<Vec<Markup>> = items(set.as_ref(), |set| &set.guarantees).iter().map(guarantee).collect();
     let live = html! {
         h2 { "Replicas" }
-        @if !set.is_null() { p { (text(&set["ready"])) " ready, " (text(&set["wanted"])) " desired. Queued requests: " (text(&set["waiting"])) "." } }
-        @if let Some(problem) = set["problem"].as_str() { p.trouble { "The list may be outdated: " (problem) } }
-        (table(&["Address", "Status", "Requests", "KV memory"], &set, &replicas, &html! { "No replicas found." }))
+        @if let Some(set) = &set {
+            p { (set.ready) " ready, " (set.wanted) " desired. Queued requests: " (set.waiting) "." }
+            @if let Some(problem) = &set.problem { p.trouble { "The list may be outdated: " (problem) } }
+        }
+        (table(&["Address", "Status", "Requests", "KV memory"], set.is_some(), &replicas, &html! { "No replicas found." }))
         h2 { "Reserved capacity" }
-        (table(&["Team", "Share", "Period", "Requests", ""], &set, &guarantees, &html! { "No capacity is reserved for a team." }))
+        (table(&["Team", "Share", "Period", "Requests", ""], set.is_some(), &guarantees, &html! { "No capacity is reserved for a team." }))
     };
     let still = html! {
         section { h2 { "Reserve capacity for a team" }
@@ -52,18 +56,15 @@ pub(crate) async fn parts(view: &View, name: &str, model: &Value) -> (Markup, Ma
     (live, still)
 }
 
-fn replica(one: &Value) -> Vec<Markup> {
-    let of = |used: &str, all: &str| {
-        html! { (count(one[used].as_u64().unwrap_or(0))) @if let Some(all) = one[all].as_u64() { " of " (count(all)) } }
-    };
+fn replica(replica: &Replica) -> Vec<Markup> {
     let state = html! {
-        span.badge.good[one["state"] == "ready"].bad[one["state"] == "failing"] { (text(&one["state"])) }
-        @if let Some(problem) = one["problem"].as_str() { " " span.small { (problem) } }
+        span.badge.good[replica.state == "ready"].bad[replica.state == "failing"] { (replica.state) }
+        @if let Some(problem) = &replica.problem { " " span.small { (problem) } }
     };
     vec![
-        html! { (text(&one["address"])) },
+        html! { (replica.address) },
         state,
-        of("running", "slots"),
-        html! { (of("kv_held_tokens", "kv_tokens")) " tokens" },
+        html! { (count(replica.running)) " of " (count(replica.slots)) },
+        html! { (count(replica.kv_held_tokens)) @if let Some(total) = replica.kv_tokens { " of " (count(total)) } " tokens" },
     ]
 }

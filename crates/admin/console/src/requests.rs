@@ -2,12 +2,14 @@
 
 use crate::admin::url_segment;
 use crate::explanation::render;
-use crate::formatting::{count, money, text, time, took};
-use crate::layout::{Page, entries, table};
+use crate::formatting::{count, money, or_dash, time, took};
+use crate::layout::{Page, items, table};
 use crate::view::View;
-use http::Method;
+use admin_api::diagnostics::explanations::{self, ExplainRequestQuery};
+use admin_api::diagnostics::rejections::{self, ListRejectionsQuery, RejectionList};
+use admin_api::spend::usage::{self, ListUsageQuery, RequestUsage, UsageRecord};
 use maud::{Markup, html};
-use serde_json::Value;
+use store::format::rfc3339;
 
 const FILTERS: [(&str, &str, &str); 5] = [
     ("id", "Request ID", "req_…"),
@@ -21,19 +23,20 @@ pub(crate) async fn page(view: &View) -> Page {
     if let Some(id) = view.param("id") {
         return detail_page(view, id).await;
     }
-    let usage = view.query_with(&[("latest", "true"), ("limit", "50")]);
-    let of_key = view.param("key").map_or_else(String::new, |key| format!("&key={}", url_segment(key)));
-    let usage_path = format!("/usage{usage}");
-    let refusals_path = format!("/refusals?all_nodes=true&limit=10{of_key}");
-    let (found, refused) = tokio::join!(view.admin.get(&usage_path), view.admin.get(&refusals_path));
+    let latest = usage::LIST.with_query(&ListUsageQuery { latest: true, limit: Some(50), ..Default::default() });
+    let latest = view.forward_params(latest, |name| !matches!(name, "latest" | "limit"));
+    let query =
+        ListRejectionsQuery { key: view.owned_param("key"), limit: Some(10), all_nodes: true, ..Default::default() };
+    let (records, rejections) =
+        tokio::join!(view.admin.get(latest), view.admin.get(rejections::LIST.with_query(&query)));
     let live = html! {
-        (table(&CALL_COLUMNS, &found, &calls(&found, "usage"), &html! {
+        (table(&CALL_COLUMNS, records.is_some(), &calls(items(records.as_ref(), |list| &list.usage)), &html! {
             "No requests found. " a href="/console/playground" { "Send a request" } ". It appears here about a second after it completes."
         }))
-        @if let Some(next) = found["next"].as_str() { p { a href=(view.url_with(&[("after", next)])) { "Older" } } }
+        @if let Some(next) = records.as_ref().and_then(|list| list.next.as_ref()) { p { a href=(view.url_with(&[("after", next)])) { "Older" } } }
         h2 { "Recent rejections" }
-        (rejections_table(&refused))
-        @for node in entries(&refused, "silent_nodes") { p.trouble { "Node " (text(node)) " did not report its rejections." } }
+        (rejections_table(rejections.as_ref()))
+        @for node in rejections.iter().flat_map(|list| list.silent_nodes.iter().flatten()) { p.trouble { "Node " (node) " did not report its rejections." } }
     };
     let search = html! {
         form.row method="get" action="/console/requests" data-plain role="search" {
@@ -50,38 +53,38 @@ pub(crate) async fn page(view: &View) -> Page {
 
 const CALL_COLUMNS: [&str; 8] = ["Time", "Status", "Key", "Model", "Tokens", "Cost", "Latency", "ID"];
 
-fn calls(found: &Value, name: &str) -> Vec<Vec<Markup>> {
-    let row = |call: &Value| {
-        let of = |name: &str| call[name].as_u64().unwrap_or(0);
-        let status = text(&call["status"]);
-        let id = text(&call["request_id"]);
+fn calls(records: &[UsageRecord]) -> Vec<Vec<Markup>> {
+    let row = |record: &UsageRecord| {
+        let status = &record.status;
+        let id = &record.request_id;
         vec![
-            time(&call["started_at"]),
-            html! { span class=(if status == "ok" { "good" } else { "bad" }) { (base::format::usage_status(&status)) } @if status != "ok" { " " (text(&call["http_status"])) } },
-            html! { @if call["key"].is_string() { (text(&call["key"])) } @else { "(deleted key)" } },
-            html! { (text(&call["model"])) },
-            html! { (count(of("charged_tokens"))) },
-            html! { @if call["cost_nano_usd"].is_null() { "unknown" } @else { (money(of("cost_nano_usd"))) } },
-            html! { (took(of("latency_us"))) @if of("queue_wait_us") > 50_000 { span.small { " plus " (took(of("queue_wait_us"))) " in the queue" } } },
-            html! { a href=(format!("/console/requests/{}", url_segment(&id))) { code { "…" (id.get(id.len().saturating_sub(8)..).unwrap_or(&id)) } } },
+            time(&rfc3339(record.started_at)),
+            html! { span class=(if status == "ok" { "good" } else { "bad" }) { (base::format::usage_status(status)) } @if status != "ok" { " " (record.http_status) } },
+            html! { @if let Some(key) = record.key.value() { (key) } @else { "(deleted key)" } },
+            html! { (record.model) },
+            html! { (count(record.charged_tokens)) },
+            html! { @if let Some(cost) = record.cost_nano_usd { (money(u64::try_from(cost).unwrap_or(0))) } @else { "unknown" } },
+            html! { (took(record.latency_us)) @if record.queue_wait_us > 50_000 { span.small { " plus " (took(record.queue_wait_us)) " in the queue" } } },
+            html! { a href=(format!("/console/requests/{}", url_segment(id))) { code { "…" (id.get(id.len().saturating_sub(8)..).unwrap_or(id)) } } },
         ]
     };
-    entries(found, name).map(row).collect()
+    records.iter().map(row).collect()
 }
 
-fn rejections_table(found: &Value) -> Markup {
-    let rows: Vec<Vec<Markup>> = entries(found, "refusals")
-        .map(|one| {
+fn rejections_table(list: Option<&RejectionList>) -> Markup {
+    let rows: Vec<Vec<Markup>> = items(list, |list| &list.refusals)
+        .iter()
+        .map(|rejection| {
             vec![
-                time(&one["at"]),
-                html! { (text(&one["status"])) },
-                html! { @if one["key"].is_null() { (text(&one["client"])) } @else { (text(&one["key"])) } },
-                html! { (text(&one["model"])) },
-                html! { (text(&one["message"])) " " a href=(format!("/console/requests/{}", url_segment(&text(&one["id"])))) { "Why?" } },
+                time(&rejection.at),
+                html! { (rejection.status) },
+                html! { (or_dash(rejection.key.as_ref().or(rejection.client.as_ref()))) },
+                html! { (or_dash(rejection.model.as_ref())) },
+                html! { (rejection.message) " " a href=(format!("/console/requests/{}", url_segment(&rejection.id))) { "Why?" } },
             ]
         })
         .collect();
-    table(&["Time", "Status", "Client", "Model", "Reason"], found, &rows, &html! { "None." })
+    table(&["Time", "Status", "Client", "Model", "Reason"], list.is_some(), &rows, &html! { "None." })
 }
 
 /// Explains why the cost of a call can differ from the provider's bill.
@@ -96,35 +99,52 @@ fn cost_note(incomplete: &str) -> &str {
 
 /// Renders the details of one request.
 pub(crate) async fn detail_page(view: &View, id: &str) -> Page {
-    let refusals_path = format!("/refusals?all_nodes=true&id={}", url_segment(id));
-    let calls_path = format!("/usage/{}", url_segment(id));
-    let story_path = format!("/why?id={}", url_segment(id));
-    let told = view.admin.call(Method::GET, &story_path, None).await.ok();
-    let (made, refused) = tokio::join!(view.admin.fetch(&calls_path), view.admin.get(&refusals_path));
-    let (found, trouble) = match made {
-        Ok(found) => (found, None),
-        Err(refused) if refused.status.is_client_error() => (serde_json::json!({ "calls": [] }), None),
-        Err(refused) => (Value::Null, Some(refused.message)),
+    let query = ExplainRequestQuery { id: Some(id.to_owned()), ..Default::default() };
+    let explanation = view.admin.call(explanations::EXPLAIN.with_query(&query)).await.ok();
+    let query = ListRejectionsQuery { id: Some(id.to_owned()), all_nodes: true, ..Default::default() };
+    let (usage, rejections) = tokio::join!(
+        view.admin.fetch(usage::GET_REQUEST.request().at(id)),
+        view.admin.get(rejections::LIST.with_query(&query))
+    );
+    let (usage, problem) = match usage {
+        Ok(usage) => (Some(usage), None),
+        Err(error) if error.status.is_client_error() => (Some(RequestUsage::default()), None),
+        Err(error) => (None, Some(error.message)),
     };
-    let was_refused = entries(&refused, "refusals").next().is_some();
+    let records = items(usage.as_ref(), |usage| &usage.calls);
+    let was_rejected = rejections.as_ref().is_some_and(|list| !list.refusals.is_empty());
     let live = html! {
-        @if let Some(told) = &told { (render(told)) } @else { p { code { (id) } } }
-        @if let Some(trouble) = trouble { p.trouble { (trouble) } }
-        @if was_refused && told.is_none() { p.verdict { "The gateway rejected this request." } (rejections_table(&refused)) }
-        @else if told.is_none() || entries(&found, "calls").next().is_some() {
+        @if let Some(explanation) = &explanation { (render(explanation)) } @else { p { code { (id) } } }
+        @if let Some(problem) = problem { p.trouble { (problem) } }
+        @if was_rejected && explanation.is_none() { p.verdict { "The gateway rejected this request." } (rejections_table(rejections.as_ref())) }
+        @else if explanation.is_none() || !records.is_empty() {
             h2 { "Upstream requests" }
-            (table(&CALL_COLUMNS, &found, &calls(&found, "calls"), &html! {
+            (table(&CALL_COLUMNS, usage.is_some(), &calls(records), &html! {
                 "None found. The request may still be running, or the ID is incomplete."
             }))
-            @for call in entries(&found, "calls") {
-                dl { @for (name, field) in [("provider", "provider"), ("provider request ID", "provider_request_id"), ("input tokens", "prompt_tokens"),
-                    ("output tokens", "completion_tokens"), ("endpoint type", "kind"), ("other units", "units"), ("billing details", "billing_details"), ("tag", "tag"), ("session", "session_id"), ("guardrail matches", "findings")] {
-                    @if !call[field].is_null() { dt { (name) } dd { (text(&call[field])) } }
-                }
-                @if let Some(reason) = call["incomplete"].as_str() { dt { "cost" } dd { (cost_note(reason)) } } }
-            }
+            @for record in records { (record_details(record)) }
         }
     };
     // A recorded decision never changes, so it needs no refresh.
-    Page::new("Request details", live).refresh_every(if told.is_some() { 0 } else { 2 })
+    Page::new("Request details", live).refresh_every(if explanation.is_some() { 0 } else { 2 })
+}
+
+/// Renders the fields of a usage record that the table omits.
+fn record_details(record: &UsageRecord) -> Markup {
+    let input_tokens = record.prompt_tokens.to_string();
+    let output_tokens = record.completion_tokens.to_string();
+    let details = [
+        ("provider", Some(record.provider.as_str())),
+        ("provider request ID", record.provider_request_id.as_deref()),
+        ("input tokens", Some(&input_tokens)),
+        ("output tokens", Some(&output_tokens)),
+        ("endpoint type", record.kind.as_deref()),
+        ("other units", record.units.as_deref()),
+        ("billing details", record.billing_details.as_deref()),
+        ("tag", record.tag.as_deref()),
+        ("session", record.session_id.as_deref()),
+        ("guardrail matches", record.findings.as_deref()),
+        ("cost", record.incomplete.as_deref().map(cost_note)),
+    ];
+    html! { dl { @for (label, value) in details { @if let Some(value) = value { dt { (label) } dd { (value) } } } } }
 }

@@ -1,96 +1,105 @@
 //! The page of a key, user or team: its usage of each limit, and forms to change the limits.
 
-use crate::admin::{ConsoleError, url_segment};
+use crate::admin::ConsoleError;
 use crate::chart::gauge;
-use crate::confirmation::{LISTS, recent_requests};
-use crate::formatting::{amount, quota_name, quota_title, rate_limits, text, time};
-use crate::layout::{Page, button, entries, field, form};
-use crate::overview::quota_amounts;
+use crate::confirmation::recent_requests;
+use crate::formatting::{amount, list_or_dash, or_dash, quota_name, quota_title, rate_limits, time, time_or_dash};
+use crate::layout::{Page, button, field, form, items};
+use crate::tenant::{Tenant, TenantKind};
 use crate::view::View;
+use admin_api::Limits;
+use admin_api::access::profiles::{self, LimitProfile};
+use admin_api::limits::quotas::{self, QuotaStatus};
 use maud::{Markup, html};
-use serde_json::Value;
+use serde_json::json;
 use store::identity::{Dollars, LIMITS, Role};
 
 pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError> {
-    let found = scope.split_once(':').and_then(|(kind, which)| {
-        LISTS.iter().find(|list| list.0 == kind).map(|(kind, list, _)| (*kind, *list, which))
-    });
-    let (kind, list, which) = found.ok_or_else(|| ConsoleError::not_found("There is no such key, user or team."))?;
-    let one = view.admin.fetch(&format!("/{list}/{}", url_segment(which))).await?;
-    let id = text(&one["id"]);
-    let address = format!("/{list}/{id}");
-    let quotas_path = format!("/quotas/{kind}:{id}");
-    let (quotas, lately, profiles) = tokio::join!(
-        view.admin.get(&quotas_path),
-        recent_requests(&view.admin, kind, &id),
-        view.admin.get("/profiles")
+    let parsed = scope.split_once(':').and_then(|(kind, name)| Some((TenantKind::parse(kind)?, name)));
+    let (kind, name) = parsed.ok_or_else(|| ConsoleError::not_found("There is no such key, user or team."))?;
+    let tenant = kind.fetch(&view.admin, name).await?;
+    let kind = kind.name();
+    let id = tenant.id();
+    let address = format!("/{kind}s/{id}");
+    let (quotas, requests, profiles) = tokio::join!(
+        view.admin.get(quotas::GET.request().at(tenant.scope())),
+        recent_requests(&view.admin, kind, id),
+        view.admin.get(profiles::LIST.request())
     );
-    let is_over = !one["revoked_at"].is_null() || !one["removed_at"].is_null();
-    let is_out = !one["suspended_at"].is_null();
+    let profiles = profiles.unwrap_or_default().profiles;
+    let has_budget = items(quotas.as_ref(), |scope| &scope.quotas).iter().any(|quota| quota.quota.contains("nano_usd"));
+    let is_removed = tenant.is_removed();
+    let is_suspended = tenant.is_suspended();
     let live = html! {
-        p.quiet { (scope_summary(kind, &one)) }
-        p { (text(&lately.map_or(Value::Null, Value::from))) " requests in the last hour. "
+        p.quiet { (scope_summary(&tenant)) }
+        p { (or_dash(requests)) " requests in the last hour. "
             @if kind == "key" && view.offers_page("requests") { a href=(format!("/console/requests?key={id}")) { "View logs" } } }
-        @if is_over { p.trouble { "This " (kind) " was permanently " (if kind == "key" { "revoked" } else { "deleted" }) "." } }
-        @else if is_out { p.trouble { "This " (kind) " is suspended. All of its requests are rejected." } }
+        @if is_removed { p.trouble { "This " (kind) " was permanently " (if kind == "key" { "revoked" } else { "deleted" }) "." } }
+        @else if is_suspended { p.trouble { "This " (kind) " is suspended. All of its requests are rejected." } }
         h2 { "Limits" }
-        @if let Some(rates) = rate_limits(|name| one[name].as_u64()) { p { "Rate limits: " (rates) } }
-        (quota_gauges(&quotas))
-        @for note in entries(&quotas, "notes") { p.trouble { (text(note)) } }
+        @if let Some(rates) = rate_limits(|name| tenant.limits().get(name)) { p { "Rate limits: " (rates) } }
+        @if let Some(scope) = &quotas {
+            (quota_gauges(&[&scope.quotas[..], &scope.model_quotas].concat(), "No budgets or quotas are set."))
+            @for note in scope.notes.iter().flatten() { p.trouble { (note) } }
+        } @else { (quota_gauges(&[], "Usage is unavailable right now.")) }
     };
-    let is_fixed = is_over || view.is_read_only() || view.is_lead() && kind == "team";
-    let cache = crate::cache::section(view, kind, &id).await;
+    let is_fixed = is_removed || view.is_read_only() || view.is_lead() && kind == "team";
+    let cache = crate::cache::section(view, kind, id).await;
     let still = html! { @if !is_fixed {
-        section { h2 { "Change a limit" } (limit_forms(view, &address, &one)) (profile(view, &address, &one, &profiles))
-            @if entries(&quotas, "quotas").any(|quota| text(&quota["quota"]).contains("nano_usd")) { (increase_form(view, kind, &id)) }
-            (model_budget_form(view, kind, &id))
+        section { h2 { "Change a limit" } (limit_forms(view, &address, tenant.limits())) (profile(view, &address, &tenant, &profiles))
+            @if has_budget { (increase_form(view, kind, id)) }
+            (model_budget_form(view, kind, id))
         }
-        (settings(view, kind, &address, &one, &profiles))
+        (settings(view, &address, &tenant, &profiles))
         (cache)
         section { h2 { "Manage access" } div.row {
             @if kind == "key" {
                 (button(view, &format!("post {address}/rotate"), &[], "Rotate key"))
                 p.quiet { "The current secret keeps working for one day." }
             }
-            (button(view, &format!("patch {address}"), &[("suspended:json", if is_out { "false" } else { "true" })],
-                &format!("{} {kind}", if is_out { "Resume" } else { "Suspend" })))
+            (button(view, &format!("patch {address}"), &[("suspended:json", if is_suspended { "false" } else { "true" })],
+                &format!("{} {kind}", if is_suspended { "Resume" } else { "Suspend" })))
             (button(view, &format!("delete {address}"), &[("_then", "/console/people")], &format!("{} {kind}", if kind == "key" { "Revoke" } else { "Delete" })))
             @if kind == "user" && view.is_root() { (button(view, &format!("post {address}/forget"), &[], "Delete user and erase personal data")) }
         } }
     } };
     // Refresh less often, because each refresh aggregates the last hour's usage.
-    Ok(Page::new(&text(&one["name"]), live).with_static(still).refresh_every(10))
+    Ok(Page::new(tenant.name(), live).with_static(still).refresh_every(10))
 }
 
-fn scope_summary(kind: &str, one: &Value) -> Markup {
-    let owned = ["team", "user", "email"].into_iter().filter(|field| one[*field].is_string());
+fn scope_summary(tenant: &Tenant) -> Markup {
+    let (title, user, email, expires_at) = match tenant {
+        Tenant::Key(key) => {
+            (html! { "API key " code { (key.prefix) "…" } }, key.user.as_deref(), None, key.expires_at.as_deref())
+        }
+        Tenant::User(user) => (html! { "User" }, None, user.email.as_deref(), None),
+        Tenant::Team(_) => (html! { "Team" }, None, None, None),
+    };
+    let details = [("profile", tenant.profile()), ("team", tenant.team()), ("user", user), ("email", email)];
     html! {
-        @match kind { "key" => { "API key " code { (text(&one["prefix"])) "…" } }, "user" => "User", _ => "Team" }
-        @if one["profile"].is_string() { ", profile " (text(&one["profile"])) }
-        @for field in owned { ", " (field) " " (text(&one[field])) }
-        ", created " (time(&one["created_at"]))
-        @if one["expires_at"].is_string() { ", expires " (time(&one["expires_at"])) }
+        (title)
+        @for (label, value) in details { @if let Some(value) = value { ", " (label) " " (value) } }
+        ", created " (time(tenant.created_at()))
+        @if let Some(expires_at) = expires_at { ", expires " (time(expires_at)) }
     }
 }
 
-/// Renders gauges of the used, reserved and remaining amounts of each quota.
-pub(crate) fn quota_gauges(quotas: &Value) -> Markup {
-    let all: Vec<&Value> = entries(quotas, "quotas").chain(entries(quotas, "model_quotas")).collect();
+/// Renders gauges of the used, reserved and remaining amounts of each quota, or `empty` if there are no quotas.
+pub(crate) fn quota_gauges(quotas: &[QuotaStatus], empty: &str) -> Markup {
     html! {
-        @if quotas.is_null() { p.quiet { "Usage is unavailable right now." } }
-        @else if all.is_empty() { p.quiet { "No budgets or quotas are set." } }
-        ul.levels { @for quota in all {
-            @let name = text(&quota["quota"]);
-            @let (used, held, most) = quota_amounts(quota);
+        @if quotas.is_empty() { p.quiet { (empty) } }
+        ul.levels { @for quota in quotas {
+            @let name = &quota.quota;
+            @let left = quota.limit.saturating_sub(quota.used).saturating_sub(quota.pending);
             li {
                 strong { (quota_title(quota)) }
-                (gauge(used, held, most))
-                span { (amount(&name, used)) " used, " (amount(&name, held)) " reserved by running requests, "
-                    (amount(&name, most.saturating_sub(used).saturating_sub(held))) " left of " (amount(&name, most)) }
-                span.small { "resets " (time(&quota["resets_at"])) }
-                @if quota["spent_at_this_pace"].is_string() { span.small.warn { "at the current rate, exhausted by " (time(&quota["spent_at_this_pace"])) } }
-                @if quota["extra"].is_object() {
-                    span.small { (amount(&name, quota["extra"]["amount"].as_u64().unwrap_or(0))) " of the limit is temporary, until " (time(&quota["extra"]["until"])) }
+                (gauge(quota.used, quota.pending, quota.limit))
+                span { (amount(name, quota.used)) " used, " (amount(name, quota.pending)) " reserved by running requests, "
+                    (amount(name, left)) " left of " (amount(name, quota.limit)) }
+                span.small { "resets " (time_or_dash(quota.resets_at.as_ref())) }
+                @if let Some(at) = &quota.spent_at_this_pace { span.small.warn { "at the current rate, exhausted by " (time(at)) } }
+                @if let Some(extra) = &quota.extra {
+                    span.small { (amount(name, extra.amount)) " of the limit is temporary, until " (time(&extra.until)) }
                 }
             }
         } }
@@ -98,8 +107,8 @@ pub(crate) fn quota_gauges(quotas: &Value) -> Markup {
 }
 
 /// Renders a form for each limit that is set, and a form that adds a limit from a list.
-fn limit_forms(view: &View, address: &str, one: &Value) -> Markup {
-    let set = LIMITS.iter().filter_map(|row| Some((row.name, one[row.name].as_u64().filter(|limit| *limit > 0)?)));
+fn limit_forms(view: &View, address: &str, limits: &Limits) -> Markup {
+    let set = LIMITS.iter().filter_map(|row| Some((row.name, limits.get(row.name).filter(|limit| *limit > 0)?)));
     let call = format!("patch {address}");
     let typed = |name: &str, limit: u64| {
         if name.contains("nano_usd") { Dollars(limit).to_string() } else { limit.to_string() }
@@ -148,59 +157,58 @@ fn model_budget_form(view: &View, kind: &str, id: &str) -> Markup {
 
 /// Renders the settings that are specific to the scope type: a key's end users, a user's role or a team's member
 /// settings.
-fn settings(view: &View, kind: &str, address: &str, one: &Value, profiles: &Value) -> Markup {
-    let choice = |label: &str, name: &str| {
-        html! { label { (label) select name=(format!("{name}:json")) {
-            option value="null" { "none" }
-            @for profile in entries(profiles, "profiles") {
-                option value=(profile["name"]) selected[one[name] == profile["name"]] { (text(&profile["name"])) }
-            }
-        } } }
-    };
-    let (title, fields) = match kind {
-        "key" if one["user"].is_null() => (
+fn settings(view: &View, address: &str, tenant: &Tenant, profiles: &[LimitProfile]) -> Markup {
+    let (title, fields) = match tenant {
+        Tenant::Key(key) if key.user.is_none() => (
             "End users of this key",
             html! {
-                label { "Identified by a header, or by the user field" input name="people_by" value=[one["people_by"].as_str()] placeholder="X-OpenWebUI-User-Email"; }
-                (choice("Profile for each end user", "people_profile"))
+                label { "Identified by a header, or by the user field" input name="people_by" value=[&key.people_by] placeholder="X-OpenWebUI-User-Email"; }
+                (profile_choice("Profile for each end user", "people_profile", key.people_profile.as_deref(), profiles))
             },
         ),
-        "user" if !view.is_lead() => (
+        Tenant::User(user) if !view.is_lead() => (
             "Role",
             html! { label { "Role" select name="role" {
-                @for role in Role::ALL.map(Role::as_str) { option value=(role) selected[one["role"] == role] { (role.replace('_', " ")) } }
+                @for role in Role::ALL.map(Role::as_str) { option value=(role) selected[user.role == role] { (role.replace('_', " ")) } }
             } } },
         ),
-        "team" => (
+        Tenant::Team(team) => (
             "Member keys",
             html! {
-                (choice("Profile", "member_profile"))
-                (field("Allowed models", "member_models:texts", &text(&one["member_models"])))
-                (field("Priority", "member_priority:count", &text(&one["member_priority"])))
-                (field("Keys per member", "member_keys:count", &text(&one["member_keys"])))
-                (field("Allowed regions", "regions:texts", &text(&one["regions"])))
+                (profile_choice("Profile", "member_profile", team.member_profile.as_deref(), profiles))
+                (field("Allowed models", "member_models:texts", &list_or_dash(&team.member_models)))
+                (field("Priority", "member_priority:count", &or_dash(team.member_priority)))
+                (field("Keys per member", "member_keys:count", &team.member_keys.to_string()))
+                (field("Allowed regions", "regions:texts", &list_or_dash(&team.regions)))
             },
         ),
         _ => return html! {},
     };
     let call = format!("patch {address}");
+    let has_regions = matches!(tenant, Tenant::Team(team) if !team.regions.is_empty());
     html! { section { h2 { (title) } (form(view, &call, &html! { div.row { (fields) button { "Save" } } }))
-        @if !one["regions"][0].is_null() { (button(view, &call, &[("regions:json", "[]")], "Allow all regions")) }
+        @if has_regions { (button(view, &call, &[("regions:json", "[]")], "Allow all regions")) }
     } }
 }
 
 /// Renders the form for choosing a limit profile, if any profiles exist.
-fn profile(view: &View, address: &str, one: &Value, profiles: &Value) -> Markup {
-    let names: Vec<&Value> = entries(profiles, "profiles").map(|profile| &profile["name"]).collect();
-    html! { @if !names.is_empty() {
+fn profile(view: &View, address: &str, tenant: &Tenant, profiles: &[LimitProfile]) -> Markup {
+    html! { @if !profiles.is_empty() {
         (form(view, &format!("patch {address}"), &html! { div.row {
-            label { "Limit profile" select name="profile:json" {
-                option value="null" { "none" }
-                @for name in names { option value=(name) selected[one["profile"] == *name] { (text(name)) } }
-            } }
+            (profile_choice("Limit profile", "profile", tenant.profile(), profiles))
             button { "Apply profile" }
         } }))
     } }
+}
+
+/// Renders a list of profiles. Its values are JSON, so that `null` can remove the profile.
+fn profile_choice(label: &str, name: &str, current: Option<&str>, profiles: &[LimitProfile]) -> Markup {
+    html! { label { (label) select name=(format!("{name}:json")) {
+        option value="null" { "none" }
+        @for profile in profiles {
+            option value=(json!(profile.name)) selected[current == Some(&profile.name)] { (profile.name) }
+        }
+    } } }
 }
 
 /// The most commonly used limits. The CLI supports all limits.

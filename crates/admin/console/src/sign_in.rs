@@ -9,16 +9,17 @@
 use crate::admin::url_segment;
 use crate::cookie_auth::{self, random, safe_redirect};
 use crate::{Caller, Console};
+use admin_api::access::sign_in::{self, IdentityProvider, SignInRequest};
 use axum::extract::{Extension, Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use gateway_config::request_base_url;
+use http::HeaderMap;
 use http::header::{COOKIE, SET_COOKIE};
-use http::{HeaderMap, Method};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 const COOKIE_NAME: &str = "tokligence_sign_in";
@@ -39,14 +40,13 @@ struct PendingSignIn {
 
 /// Redirects the browser to the issuer.
 pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<String>, request: Request) -> Response {
-    let known = console.issuers().await;
-    let answers = |known: &&Value| known["name"] == *issuer && known["authorization_endpoint"].is_string();
-    let Some(found) = known.iter().find(answers) else {
+    let providers = console.issuers().await;
+    let provider = providers.iter().find(|provider| provider.name == issuer);
+    let Some(provider @ IdentityProvider { authorization_endpoint: Some(endpoint), .. }) = provider else {
         return cookie_auth::page(&console, &request, Some("This identity provider is unavailable. Try again later."))
             .await;
     };
-    let text = |name: &str| found[name].as_str().unwrap_or_default();
-    let address = match text("address") {
+    let address = match provider.address.as_str() {
         "" => request_base_url(request.headers(), request.uri().authority().map(http::uri::Authority::as_str)),
         address => address.to_owned(),
     };
@@ -65,16 +65,15 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&begun.verifier));
     let asked = [
         ("response_type", "code"),
-        ("client_id", text("client_id")),
+        ("client_id", &provider.client_id),
         ("redirect_uri", &begun.redirect_uri),
-        ("scope", text("scope")),
+        ("scope", &provider.scope),
         ("state", &begun.state),
         ("nonce", &begun.nonce),
         ("code_challenge", &challenge),
         ("code_challenge_method", "S256"),
     ];
     let asked: Vec<String> = asked.into_iter().map(|(name, value)| format!("{name}={}", url_segment(value))).collect();
-    let endpoint = text("authorization_endpoint");
     let sign = if endpoint.contains('?') { '&' } else { '?' };
     let sealed = console.door.encrypt(&json!(begun).to_string());
     let secure = if address.starts_with("https:") { "; Secure" } else { "" };
@@ -106,19 +105,17 @@ pub(crate) async fn callback(
         return cookie_auth::page(&console, &request, Some(&format!("{} did not sign you in: {why}", begun.issuer)))
             .await;
     };
-    let body = json!({
-        "issuer": begun.issuer, "code": code, "verifier": begun.verifier, "redirect_uri": begun.redirect_uri, "nonce": begun.nonce,
-    });
-    let nobody = crate::admin::Admin::new(console.routes.clone(), console.known.clone(), String::new(), caller);
-    match nobody.call(Method::POST, "/sign-in", Some(&body)).await {
-        Ok(answer) => {
-            let key = answer["key"].as_str().unwrap_or_default();
-            let role = answer["role"].as_str();
+    let PendingSignIn { issuer, verifier, redirect_uri, nonce, to, .. } = begun;
+    let is_https = redirect_uri.starts_with("https:");
+    let body = SignInRequest { issuer, code, verifier, redirect_uri, nonce };
+    let anonymous = crate::admin::Admin::new(console.routes.clone(), console.known.clone(), String::new(), caller);
+    match anonymous.call(sign_in::SIGN_IN.with_body(&body)).await {
+        Ok(session) => {
             // A member of several teams first sees which team pays, and can change it there.
-            let to = if begun.to == "/console" && answer["teams"].get(1).is_some() { "/console/me" } else { &begun.to };
-            console.door.start_session(key, role, begun.redirect_uri.starts_with("https:"), to)
+            let to = if to == "/console" && session.teams.len() > 1 { "/console/me" } else { &to };
+            console.door.start_session(&session.key, Some(&session.role), is_https, to)
         }
-        Err(refused) => cookie_auth::page(&console, &request, Some(&refused.message)).await,
+        Err(error) => cookie_auth::page(&console, &request, Some(&error.message)).await,
     }
 }
 
@@ -130,11 +127,10 @@ fn read_cookie(console: &Console, headers: &HeaderMap) -> Option<PendingSignIn> 
 
 impl Console {
     /// Returns the identity providers that users can sign in with.
-    pub(crate) async fn issuers(&self) -> Vec<Value> {
-        let nobody =
+    pub(crate) async fn issuers(&self) -> Vec<IdentityProvider> {
+        let anonymous =
             crate::admin::Admin::new(self.routes.clone(), self.known.clone(), String::new(), Caller::default());
-        let found = nobody.call(Method::GET, "/sign-in", None).await.unwrap_or_default();
-        found["issuers"].as_array().cloned().unwrap_or_default()
+        anonymous.call(sign_in::LIST_PROVIDERS.request()).await.unwrap_or_default().issuers
     }
 }
 

@@ -2,15 +2,16 @@
 //! days, and a day to its teams.
 
 use crate::chart::{Column, bar, columns};
-use crate::formatting::{cost, count, money, plural, text, time};
-use crate::layout::{Page, entries, form, table};
+use crate::formatting::{cost, count, money, plural, time};
+use crate::layout::{Page, form, items, table};
 use crate::outcomes;
 use crate::view::View;
+use admin_api::spend::corrections::{self, PriceCorrectionList};
+use admin_api::spend::usage_summary::{self, UsageFilter, UsageGroup, UsageSummary, UsageSummaryQuery};
 use base::clock::wall_us;
 use jiff::civil::Date;
 use jiff::{Span, ToSpan};
 use maud::{Markup, html};
-use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -39,41 +40,38 @@ pub(crate) async fn page(view: &View) -> Page {
     let by = view.param("by").filter(|by| GROUPINGS.iter().any(|known| known.0 == *by)).unwrap_or("month");
     let query = view.query_with(&[("by", by)]);
     let is_time = matches!(by, "month" | "day");
-    let top = if is_time { String::new() } else { (ROWS_MAX + 1).to_string() };
-    let path = format!("/usage/summary{}", view.query_with(&[("by", by), ("top", &top)]));
-    let books = async { if view.is_lead() { Value::Null } else { view.admin.get("/usage/corrections").await } };
-    let (found, books) = tokio::join!(view.admin.get(&path), books);
-    let sum = |name: &'static str| move |one: &Value| one[name].as_u64().unwrap_or(0);
-    let cost_of = |one: &Value| one["cost_nano_usd"].as_i64().unwrap_or(0);
-    let mut all: Vec<&Value> = entries(&found, "sums").collect();
-    let has_more = all.len() > ROWS_MAX;
+    let top = (!is_time).then_some(ROWS_MAX as u64 + 1);
+    let history = async { if view.is_lead() { None } else { view.admin.get(corrections::LIST.request()).await } };
+    let (summary, history) = tokio::join!(fetch_summary(view, by, top), history);
+    let mut groups: Vec<&UsageGroup> = items(summary.as_ref(), |summary| &summary.sums).iter().collect();
+    let has_more = groups.len() > ROWS_MAX;
     // The total is the same for every grouping, and grouping by provider has few rows.
-    let of_providers = format!("/usage/summary{}", view.query_with(&[("by", "provider"), ("top", "")]));
-    let whole = if has_more && !is_time { &view.admin.get(&of_providers).await } else { &found };
-    let total = |of: fn(&Value) -> u64| entries(whole, "sums").map(of).fold(0, u64::saturating_add);
-    let costs = entries(whole, "sums").map(cost_of).fold(0, i64::saturating_add);
+    let complete = if has_more && !is_time { &fetch_summary(view, "provider", None).await } else { &summary };
+    let totals = || items(complete.as_ref(), |summary| &summary.sums).iter().map(|group| &group.totals);
+    let requests = totals().map(|totals| totals.calls).fold(0, u64::saturating_add);
+    let costs = totals().map(|totals| totals.cost_nano_usd).fold(0, i64::saturating_add);
     // Without prices, rank by tokens.
-    let size = sum(if costs != 0 { "cost_nano_usd" } else { "charged_tokens" });
+    let is_money = costs != 0;
     // Sort periods newest first, and everything else by highest usage.
     match by {
-        "month" | "day" => all.sort_by_cached_key(|one| Reverse(text(&one["of"]))),
-        _ => all.sort_by_cached_key(|one| Reverse(size(one))),
+        "month" | "day" => groups.sort_by_key(|group| Reverse(&group.of)),
+        _ => groups.sort_by_key(|group| Reverse(size(group, is_money))),
     }
-    let longest = all.iter().map(|one| size(one)).max().unwrap_or(0);
-    let rows: Vec<Vec<Markup>> = all
+    let longest = groups.iter().map(|group| size(group, is_money)).max().unwrap_or(0);
+    let rows: Vec<Vec<Markup>> = groups
         .iter()
         .take(ROWS_MAX)
-        .map(|one| {
-            let name = name(one);
-            let address = drill_down_url(view, by, one);
+        .map(|group| {
+            let name = name(group);
+            let address = drill_down_url(view, by, group);
             let cells = vec![
                 html! { @if let Some(address) = &address { a href=(address) { (name) } } @else { (name) } },
-                html! { a href=[&address] tabindex="-1" aria-hidden="true" { (bar(size(one), longest)) } },
-                html! { (cost(cost_of(one))) },
-                html! { (count(sum("charged_tokens")(one))) },
-                html! { (count(sum("calls")(one))) },
+                html! { a href=[&address] tabindex="-1" aria-hidden="true" { (bar(size(group, is_money), longest)) } },
+                html! { (cost(group.totals.cost_nano_usd)) },
+                html! { (count(group.totals.charged_tokens)) },
+                html! { (count(group.totals.calls)) },
             ];
-            outcomes::row(cells, one)
+            outcomes::row(cells, &group.totals)
         })
         .collect();
     let live = html! {
@@ -93,31 +91,50 @@ pub(crate) async fn page(view: &View) -> Page {
                 a.button href=(format!("/console/files/{file}{query}")) download { (name) }
             }
         }
-        @if !whole.is_null() { p.verdict { (cost(costs)) span.small { " for " (plural(total(|one| one["calls"].as_u64().unwrap_or(0)), "request")) } } }
-        (columns(&time_series(view, by, &all, costs != 0)))
-        (table(&outcomes::head(&["", "", "Cost", "Tokens", "Requests"]), &found, &rows, &html! { "No requests in this period." }))
+        @if complete.is_some() { p.verdict { (cost(costs)) span.small { " for " (plural(requests, "request")) } } }
+        (columns(&time_series(view, by, &groups, is_money)))
+        (table(&outcomes::head(&["", "", "Cost", "Tokens", "Requests"]), summary.is_some(), &rows, &html! { "No requests in this period." }))
         @if has_more { p.quiet { "Showing the first " (ROWS_MAX) " rows. Downloads contain all rows." } }
     };
     Page::new("Usage and spend", live)
-        .with_static(html! { @if !books.is_null() { (corrections(view, &books)) } })
+        .with_static(html! { @if let Some(history) = &history { (corrections(view, history)) } })
         .refresh_every(0)
 }
 
+/// Fetches the totals for the period and the filters in the page's URL.
+async fn fetch_summary(view: &View, by: &str, top: Option<u64>) -> Option<UsageSummary> {
+    let filter = UsageFilter { top, ..Default::default() };
+    let query = UsageSummaryQuery { by: Some(by.to_owned()), filter, ..Default::default() };
+    let request = view.forward_params(usage_summary::GET.with_query(&query), |name| !matches!(name, "by" | "top"));
+    view.admin.get(request).await
+}
+
+/// Returns the value that a group's bar or column shows. A negative cost, which a correction can cause, has no size.
+fn size(group: &UsageGroup, is_money: bool) -> u64 {
+    if is_money { u64::try_from(group.totals.cost_nano_usd).unwrap_or(0) } else { group.totals.charged_tokens }
+}
+
 /// Renders the corrections caused by backdated prices, and the closed months.
-fn corrections(view: &View, books: &Value) -> Markup {
-    let rows: Vec<Vec<Markup>> = entries(books, "corrections").flat_map(|one| entries(one, "months").map(|month| {
-        let [before, after] = ["before_nano_usd", "after_nano_usd"].map(|name| month[name].as_i64().unwrap_or(0));
+fn corrections(view: &View, history: &PriceCorrectionList) -> Markup {
+    let rows: Vec<Vec<Markup>> = history
+        .corrections
+        .iter()
+        .flat_map(|correction| {
+            correction.months.iter().map(|month| {
         vec![
-            time(&one["at"]),
-            html! { (text(&one["by"])) },
-            html! { (text(&one["model"])) ", " (text(&month["month"])) @if one["done"] != true { " " span.small { "in progress" } } },
-            html! { (cost(before)) " → " (cost(after)) },
-            html! { (text(&month["booked_in"])) },
+            time(&correction.at),
+            html! { (correction.by) },
+            html! { (correction.model) ", " (month.month) @if !correction.done { " " span.small { "in progress" } } },
+            html! { (cost(month.before_nano_usd)) " → " (cost(month.after_nano_usd)) },
+            html! { (month.booked_in) },
         ]
-    })).take(ROWS_MAX).collect();
+    })
+        })
+        .take(ROWS_MAX)
+        .collect();
     html! { section { h2 { "Corrections and closed months" }
-        (table(&["Time", "Actor", "Model and month", "Cost", "Recorded in"], books, &rows, &html! { "No backdated prices have changed any costs." }))
-        p { @match books["closed_through"].as_str() { Some(month) => { "Closed through " strong { (month) } "." }, None => "No month is closed." } }
+        (table(&["Time", "Actor", "Model and month", "Cost", "Recorded in"], true, &rows, &html! { "No backdated prices have changed any costs." }))
+        p { @match &history.closed_through { Some(month) => { "Closed through " strong { (month) } "." }, None => "No month is closed." } }
         (form(view, "put /usage/closed", &html! { div.row {
             label { "Month" input name="month" placeholder="2026-11" required; } button { "Close month" }
         } }))
@@ -137,13 +154,13 @@ fn tab(view: &View, by: &str) -> String {
     view.url_with(&[("by", by), ("from", &from)])
 }
 
-fn name(one: &Value) -> &str {
-    one["name"].as_str().or(one["of"].as_str()).filter(|name| !name.is_empty()).unwrap_or("(none)")
+fn name(group: &UsageGroup) -> &str {
+    group.name.value().or(group.of.as_ref()).filter(|name| !name.is_empty()).map_or("(none)", String::as_str)
 }
 
 /// Returns the first day and the length of the month or day that a total covers.
-fn period(by: &str, one: &Value) -> Option<(Date, Span)> {
-    let of = one["of"].as_str()?;
+fn period(by: &str, group: &UsageGroup) -> Option<(Date, Span)> {
+    let of = group.of.as_ref()?;
     match by {
         "month" => Some((format!("{of}-01").parse().ok()?, 1.month())),
         "day" => Some((of.parse().ok()?, 1.day())),
@@ -152,20 +169,22 @@ fn period(by: &str, one: &Value) -> Option<(Date, Span)> {
 }
 
 /// Returns the URL that a total drills down to.
-fn drill_down_url(view: &View, by: &str, one: &Value) -> Option<String> {
-    if let Some((from, long)) = period(by, one) {
+fn drill_down_url(view: &View, by: &str, group: &UsageGroup) -> Option<String> {
+    if let Some((from, long)) = period(by, group) {
         let next = if by == "month" { "day" } else { "team" };
         let to = from.checked_add(long).ok()?;
         return Some(view.url_with(&[("by", next), ("from", &from.to_string()), ("to", &to.to_string())]));
     }
     let (_, next) = DRILL_DOWNS.iter().find(|(narrowed, _)| *narrowed == by)?;
-    one["of"].as_str().filter(|of| !of.is_empty()).map(|_| view.url_with(&[("by", next), (by, name(one))]))
+    group.of.as_ref().filter(|of| !of.is_empty()).map(|_| view.url_with(&[("by", next), (by, name(group))]))
 }
 
 /// Returns a column for each month or day up to the last one with requests, including periods without requests.
-fn time_series(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Column> {
-    let known: BTreeMap<Date, &Value> = all.iter().filter_map(|one| Some((period(by, one)?.0, *one))).collect();
-    let (Some((first, _)), Some((last, long))) = (known.first_key_value(), all.first().and_then(|one| period(by, one)))
+fn time_series(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) -> Vec<Column> {
+    let known: BTreeMap<Date, &UsageGroup> =
+        groups.iter().filter_map(|group| Some((period(by, group)?.0, *group))).collect();
+    let (Some((first, _)), Some((last, long))) =
+        (known.first_key_value(), groups.first().and_then(|group| period(by, group)))
     else {
         return Vec::new();
     };
@@ -175,13 +194,13 @@ fn time_series(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Col
     let days = last.series(-long).enumerate();
     let days = days.take_while(|(place, day)| day >= first || *place < COLUMNS_MIN && is_asked(day));
     let column = |(_, day): (usize, Date)| {
-        let one = known.get(&day).copied().unwrap_or(&Value::Null);
-        let size = one[if is_money { "cost_nano_usd" } else { "charged_tokens" }].as_u64().unwrap_or(0);
+        let group = known.get(&day);
+        let size = group.map_or(0, |group| size(group, is_money));
         Column {
             name: day.strftime(if by == "month" { "%Y-%m" } else { "%Y-%m-%d" }).to_string(),
             size,
             said: if is_money { money(size) } else { format!("{} tokens", count(size)) },
-            address: drill_down_url(view, by, one).unwrap_or_default(),
+            address: group.and_then(|group| drill_down_url(view, by, group)).unwrap_or_default(),
         }
     };
     let mut columns: Vec<Column> = days.take(ROWS_MAX).map(column).collect();

@@ -2,40 +2,40 @@
 
 use crate::admin::url_segment;
 use crate::chart::gauge;
-use crate::formatting::{amount, quota_title, rate_limits, text, time};
-use crate::layout::{Page, entries, field, form, table};
-use crate::overview::quota_amounts;
+use crate::formatting::{amount, or_dash, quota_title, rate_limits, time, time_or_dash};
+use crate::layout::{Page, field, form, items, table};
+use crate::tenant::{Tenant, TenantKind, TenantList};
 use crate::view::View;
+use admin_api::access::owners::ListOwnersQuery;
 use maud::{Markup, html};
-use serde_json::Value;
 
 /// The lists, each with its query parameter value, its title and the scope type of its rows.
-const LISTS: [(&str, &str, &str); 3] =
-    [("keys", "Keys", "key"), ("users", "Users", "user"), ("teams", "Teams", "team")];
+const LISTS: [(&str, &str, TenantKind); 3] =
+    [("keys", "Keys", TenantKind::Key), ("users", "Users", TenantKind::User), ("teams", "Teams", TenantKind::Team)];
 
 pub(crate) async fn page(view: &View) -> Page {
-    let shown = view.param("show").and_then(|name| LISTS.iter().find(|list| list.0 == name)).unwrap_or(&LISTS[0]);
-    let (list, title, kind) = *shown;
-    let asked = |name: &str| view.param(name).map(|value| format!("{name}={}", url_segment(value)));
-    let query: Vec<String> = ["after", "find"].into_iter().filter_map(asked).collect();
-    let mut found = view.admin.get(&format!("/{list}?used=true&{}", query.join("&"))).await;
+    let selected = view.param("show").and_then(|name| LISTS.iter().find(|list| list.0 == name)).unwrap_or(&LISTS[0]);
+    let (list, title, kind) = *selected;
+    let query = ListOwnersQuery { after: view.owned_param("after"), find: view.owned_param("find"), used: true };
+    let mut found = kind.list(&view.admin, &query).await;
     // The name filter does not match IDs or email addresses, so try a direct lookup.
-    if let (Some(name), Some([])) = (view.param("find"), found[list].as_array().map(Vec::as_slice))
-        && let Ok(one) = view.admin.fetch(&format!("/{list}/{}", url_segment(name))).await
+    if let Some(name) = view.param("find")
+        && found.as_ref().is_some_and(|found| found.tenants.is_empty())
+        && let Ok(tenant) = kind.fetch(&view.admin, name).await
     {
-        found = serde_json::json!({ list: [one] });
+        found = Some(TenantList { tenants: vec![tenant], next: None });
     }
-    let rows: Vec<Vec<Markup>> = entries(&found, list).map(|one| row(kind, one)).collect();
+    let rows: Vec<Vec<Markup>> = items(found.as_ref(), |found| &found.tenants).iter().map(row).collect();
     let head: &[&str] = match kind {
-        "key" => &["Name", "Owner", "Limits", "Last used", "Expires"],
-        "user" => &["Name", "Email", "Team", "Role", "Limits"],
-        _ => &["Name", "Limits", "Created"],
+        TenantKind::Key => &["Name", "Owner", "Limits", "Last used", "Expires"],
+        TenantKind::User => &["Name", "Email", "Team", "Role", "Limits"],
+        TenantKind::Team => &["Name", "Limits", "Created"],
     };
     let empty = match view.param("find") {
         Some(name) => html! { "No name contains " (name) "." },
         None => html! { "No " (list) " yet. Create one below." },
     };
-    let may_make = !(view.is_read_only() || view.is_lead() && kind == "team");
+    let can_create = !(view.is_read_only() || view.is_lead() && kind == TenantKind::Team);
     let live = html! {
         div.tabs role="group" aria-label="Lists" { @for (other, title, _) in LISTS {
             a href=(format!("/console/people?show={other}")) aria-current=[(other == list).then_some("true")] { (title) }
@@ -44,68 +44,58 @@ pub(crate) async fn page(view: &View) -> Page {
             input type="hidden" name="show" value=(list);
             label { "Filter by name or ID" input name="find" value=(view.param("find").unwrap_or_default()); }
             button { "Search" }
-            @if may_make { a.button href="#new" { "New " (kind) } }
+            @if can_create { a.button href="#new" { "New " (kind.name()) } }
         }
-        (table(head, &found, &rows, &empty))
-        @if let Some(next) = found["next"].as_str() { p { a href=(view.url_with(&[("after", next)])) { "More " (title.to_lowercase()) } } }
+        (table(head, found.is_some(), &rows, &empty))
+        @if let Some(next) = found.as_ref().and_then(|found| found.next.as_ref()) { p { a href=(view.url_with(&[("after", next)])) { "More " (title.to_lowercase()) } } }
     };
-    Page::new("Users and keys", live).with_static(html! { @if may_make { (new(view, kind)) } }).refresh_every(0)
+    Page::new("Users and keys", live).with_static(html! { @if can_create { (new(view, kind)) } }).refresh_every(0)
 }
 
-fn row(kind: &str, one: &Value) -> Vec<Markup> {
-    let scope = format!("{kind}:{}", text(&one["id"]));
+fn row(tenant: &Tenant) -> Vec<Markup> {
     let name = html! {
-        a href=(format!("/console/people/{}", url_segment(&scope))) { (text(&one["name"])) }
-        @if !one["suspended_at"].is_null() { " " span.badge.warn { "suspended" } }
+        a href=(format!("/console/people/{}", url_segment(&tenant.scope()))) { (tenant.name()) }
+        @if tenant.is_suspended() { " " span.badge.warn { "suspended" } }
     };
-    let said = |field: &str| html! { (text(&one[field])) };
-    match kind {
-        "key" => {
-            let end = if one["revoked_at"].is_null() {
-                time(&one["expires_at"])
-            } else {
-                html! { "revoked" }
-            };
-            let owners: Vec<&str> = ["user", "team"].iter().filter_map(|field| one[field].as_str()).collect();
+    let cell = |value: Option<&String>| html! { (or_dash(value)) };
+    match tenant {
+        Tenant::Key(key) => {
+            let owners: Vec<&str> = key.user.iter().chain(&key.team).map(String::as_str).collect();
             vec![
-                html! { (name) div { code.quiet { (text(&one["prefix"])) "…" } } },
+                html! { (name) div { code.quiet { (key.prefix) "…" } } },
                 html! { @if owners.is_empty() { "–" } @else { (owners.join(", ")) } },
-                limits(one),
-                said("last_used_on"),
-                end,
+                limits(tenant),
+                cell(key.last_used_on.as_ref()),
+                html! { @if key.revoked_at.is_some() { "revoked" } @else { (time_or_dash(key.expires_at.as_ref())) } },
             ]
         }
-        "user" => {
-            let role = html! { (text(&one["role"]).replace('_', " ")) };
-            vec![name, said("email"), said("team"), role, limits(one)]
+        Tenant::User(user) => {
+            let role = html! { (user.role.replace('_', " ")) };
+            vec![name, cell(user.email.as_ref()), cell(user.team.as_ref()), role, limits(tenant)]
         }
-        _ => vec![name, limits(one), time(&one["created_at"])],
+        Tenant::Team(team) => vec![name, limits(tenant), time(&team.created_at)],
     }
 }
 
 /// Shows the most used quota and the rate limits of a key, user or team.
-fn limits(one: &Value) -> Markup {
-    let quota = &one["fullest_quota"];
-    let rates = rate_limits(|name| one[name].as_u64());
-    let (used, held, most) = quota_amounts(quota);
-    let name = text(&quota["quota"]);
+fn limits(tenant: &Tenant) -> Markup {
+    let rates = rate_limits(|name| tenant.limits().get(name));
     html! {
-        @if quota.is_null() && rates.is_none() { "–" }
-        @if !quota.is_null() {
-            (gauge(used, held, most))
-            span.small { (amount(&name, used.saturating_add(held))) " of " (amount(&name, most)) ", " (quota_title(quota)) }
-        }
+        @if let Some(quota) = tenant.fullest_quota() {
+            (gauge(quota.used, quota.pending, quota.limit))
+            span.small { (amount(&quota.quota, quota.used.saturating_add(quota.pending))) " of " (amount(&quota.quota, quota.limit)) ", " (quota_title(quota)) }
+        } @else if rates.is_none() { "–" }
         @if let Some(rates) = rates { div.small { (rates) } }
     }
 }
 
-fn new(view: &View, kind: &str) -> Markup {
+fn new(view: &View, kind: TenantKind) -> Markup {
     let limits = html! {
         (field("Tokens per day", "tokens_per_day:count", "no limit"))
         (field("Monthly budget ($)", "budget_nano_usd:dollars", "no limit"))
     };
     let (call, title, fields) = match kind {
-        "key" => (
+        TenantKind::Key => (
             "post /keys",
             "New key",
             html! {
@@ -117,7 +107,7 @@ fn new(view: &View, kind: &str) -> Markup {
                 (field("Expires after (days)", "expires_in_s:days", "never"))
             },
         ),
-        "user" => (
+        TenantKind::User => (
             "post /users",
             "New user",
             html! {
@@ -127,7 +117,7 @@ fn new(view: &View, kind: &str) -> Markup {
                 (limits)
             },
         ),
-        _ => ("post /teams", "New team", html! { (field("Name", "name", "search")) (limits) }),
+        TenantKind::Team => ("post /teams", "New team", html! { (field("Name", "name", "search")) (limits) }),
     };
-    html! { section #new { h2 { (title) } (form(view, call, &html! { div.fields { (fields) } button.main { "Create " (kind) } })) } }
+    html! { section #new { h2 { (title) } (form(view, call, &html! { div.fields { (fields) } button.main { "Create " (kind.name()) } })) } }
 }

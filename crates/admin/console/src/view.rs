@@ -1,6 +1,7 @@
 //! The context of a page request: the signed-in user and the URL.
 
 use crate::admin::{Admin, url_segment};
+use admin_api::Request;
 use gateway_config::calendar::Calendar;
 use http::Uri;
 use percent_encoding::percent_decode_str;
@@ -83,6 +84,17 @@ impl View {
     /// Returns the value of a query parameter, unless it is missing or empty.
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str)
+    }
+
+    /// Like [`Self::param`], but returns an owned string for a field of a request.
+    pub(crate) fn owned_param(&self, name: &str) -> Option<String> {
+        self.query.get(name).cloned()
+    }
+
+    /// Adds the selected query parameters of this page to a request as they are, so that the endpoint validates them.
+    pub(crate) fn forward_params<R>(&self, mut request: Request<R>, is_selected: impl Fn(&str) -> bool) -> Request<R> {
+        request.query.extend(self.query.clone().into_iter().filter(|(name, _)| is_selected(name)));
+        request
     }
 
     /// Returns the URL of this page.

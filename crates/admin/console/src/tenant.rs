@@ -1,0 +1,160 @@
+//! A common view of keys, users and teams, which share their pages.
+
+use crate::admin::{Admin, ConsoleError};
+use admin_api::Limits;
+use admin_api::access::keys::{self, ApiKey, ListKeysQuery};
+use admin_api::access::owners::ListOwnersQuery;
+use admin_api::access::teams::{self, Team};
+use admin_api::access::users::{self, User};
+use admin_api::limits::quotas::QuotaStatus;
+
+/// The type of a [`Tenant`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TenantKind {
+    Key,
+    User,
+    Team,
+}
+
+/// A key, user or team.
+#[derive(Debug)]
+pub(crate) enum Tenant {
+    Key(Box<ApiKey>),
+    User(Box<User>),
+    Team(Box<Team>),
+}
+
+/// One page of a list of keys, users or teams.
+#[derive(Debug)]
+pub(crate) struct TenantList {
+    pub(crate) tenants: Vec<Tenant>,
+    pub(crate) next: Option<String>,
+}
+
+impl TenantList {
+    fn new<T>(items: Vec<T>, next: Option<String>, variant: fn(Box<T>) -> Tenant) -> Self {
+        Self { tenants: items.into_iter().map(Box::new).map(variant).collect(), next }
+    }
+}
+
+impl TenantKind {
+    pub(crate) const ALL: [Self; 3] = [Self::Key, Self::User, Self::Team];
+
+    /// Parses the prefix of a scope, such as `key` in `key:NAME`.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
+    /// Parses the name of a list, such as `keys`.
+    pub(crate) fn parse_plural(plural: &str) -> Option<Self> {
+        Self::parse(plural.strip_suffix('s')?)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::User => "user",
+            Self::Team => "team",
+        }
+    }
+
+    /// Fetches a key, user or team by name or ID.
+    pub(crate) async fn fetch(self, admin: &Admin, name: &str) -> Result<Tenant, ConsoleError> {
+        Ok(match self {
+            Self::Key => Tenant::Key(admin.fetch(keys::GET.request().at(name)).await?.into()),
+            Self::User => Tenant::User(admin.fetch(users::GET.request().at(name)).await?.into()),
+            Self::Team => Tenant::Team(admin.fetch(teams::GET.request().at(name)).await?.into()),
+        })
+    }
+
+    /// Fetches a page of the list. Returns `None` if it is unavailable.
+    pub(crate) async fn list(self, admin: &Admin, query: &ListOwnersQuery) -> Option<TenantList> {
+        match self {
+            Self::Key => {
+                let ListOwnersQuery { after, find, used } = query.clone();
+                let list = admin.get(keys::LIST.with_query(&ListKeysQuery { revoked: false, after, find, used })).await;
+                list.map(|list| TenantList::new(list.keys, list.next, Tenant::Key))
+            }
+            Self::User => {
+                let list = admin.get(users::LIST.with_query(query)).await;
+                list.map(|list| TenantList::new(list.users, list.next, Tenant::User))
+            }
+            Self::Team => {
+                let list = admin.get(teams::LIST.with_query(query)).await;
+                list.map(|list| TenantList::new(list.teams, list.next, Tenant::Team))
+            }
+        }
+    }
+}
+
+/// Borrows a field that keys, users and teams all have.
+macro_rules! shared_field {
+    ($tenant:expr, $field:ident) => {
+        match $tenant {
+            Tenant::Key(key) => &key.$field,
+            Tenant::User(user) => &user.$field,
+            Tenant::Team(team) => &team.$field,
+        }
+    };
+}
+
+impl Tenant {
+    pub(crate) fn kind(&self) -> TenantKind {
+        match self {
+            Self::Key(_) => TenantKind::Key,
+            Self::User(_) => TenantKind::User,
+            Self::Team(_) => TenantKind::Team,
+        }
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        shared_field!(self, id)
+    }
+
+    /// Returns `key:ID`, `user:ID` or `team:ID`.
+    pub(crate) fn scope(&self) -> String {
+        format!("{}:{}", self.kind().name(), self.id())
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        shared_field!(self, name)
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        shared_field!(self, limits)
+    }
+
+    pub(crate) fn fullest_quota(&self) -> Option<&QuotaStatus> {
+        shared_field!(self, fullest_quota).as_ref()
+    }
+
+    pub(crate) fn profile(&self) -> Option<&str> {
+        shared_field!(self, profile).as_deref()
+    }
+
+    pub(crate) fn created_at(&self) -> &str {
+        shared_field!(self, created_at)
+    }
+
+    pub(crate) fn is_suspended(&self) -> bool {
+        shared_field!(self, suspended_at).is_some()
+    }
+
+    /// Returns whether the key was revoked, or the user or team was deleted.
+    pub(crate) fn is_removed(&self) -> bool {
+        match self {
+            Self::Key(key) => key.revoked_at.is_some(),
+            Self::User(user) => user.removed_at.is_some(),
+            Self::Team(team) => team.removed_at.is_some(),
+        }
+    }
+
+    /// Returns the name of the team that a key or user belongs to.
+    pub(crate) fn team(&self) -> Option<&str> {
+        match self {
+            Self::Key(key) => key.team.as_deref(),
+            Self::User(user) => user.team.as_deref(),
+            Self::Team(_) => None,
+        }
+    }
+}
