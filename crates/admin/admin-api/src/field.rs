@@ -53,6 +53,14 @@ impl<T> Patch<T> {
         matches!(self, Self::Keep)
     }
 
+    /// Returns the value, unless the field is omitted or `null`.
+    pub fn value(&self) -> Option<&T> {
+        match self {
+            Self::Keep | Self::Clear => None,
+            Self::Set(value) => Some(value),
+        }
+    }
+
     /// Returns `None` to keep the setting, `Some(None)` to remove it, or else its new value.
     pub fn into_change(self) -> Option<Option<T>> {
         match self {
