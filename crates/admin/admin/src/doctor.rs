@@ -5,6 +5,7 @@ pub(crate) mod cluster_findings;
 pub(crate) mod finding_alerts;
 pub(crate) mod findings;
 pub(crate) mod impact;
+pub(crate) mod issues;
 pub(crate) mod job_findings;
 pub(crate) mod monitor;
 pub(crate) mod provider_findings;

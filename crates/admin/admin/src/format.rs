@@ -1,9 +1,9 @@
 //! Formats numbers, durations and limits for human-readable messages.
 
+use admin_api::diagnostics::limit_description::LimitDescription;
 pub use base::format::duration as span;
 pub(crate) use base::format::{count as number, money, plural as several};
 use ledger::model::{Dimension, QuotaUnit, QuotaWindow};
-use serde_json::{Value, json};
 use std::time::Duration;
 use store::identity::quota_name;
 use store::usage::decisions::ReachedLimit;
@@ -76,12 +76,16 @@ pub(crate) fn dimension_name(dimension: Dimension) -> &'static str {
     }
 }
 
-/// Returns a limit as JSON. `of` is the limit's owner in the form that CLI commands accept.
-pub(crate) fn limit_json(met: &ReachedLimit, of: &str) -> Value {
-    json!({
-        "of": of, "counts": dimension_name(met.dimension()), "most": Some(met.most).filter(|most| *most > 0),
-        "per_s": Some(met.per_us / 1_000_000).filter(|per_s| *per_s > 0), "is_providers": met.is_providers, "in_words": limit(met),
-    })
+/// Returns the API form of a limit. `owner` is in the form that CLI commands accept.
+pub(crate) fn describe_limit(reached: &ReachedLimit, owner: &str) -> LimitDescription {
+    LimitDescription {
+        of: owner.to_owned(),
+        counts: dimension_name(reached.dimension()).to_owned(),
+        most: Some(reached.most).filter(|size| *size > 0),
+        per_s: Some(reached.per_us / 1_000_000).filter(|per_s| *per_s > 0),
+        is_providers: reached.is_providers,
+        in_words: limit(reached),
+    }
 }
 
 /// Formats a list as `a`, `a and b` or `a, b and c`. Items beyond `most` are summarized, e.g. as `and 7 more`.

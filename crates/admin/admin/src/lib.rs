@@ -16,8 +16,7 @@ mod settings;
 mod shared_settings;
 mod targets;
 
-pub use doctor::cluster_findings::merge_reports;
-pub use engine::active_findings::Finding;
+pub use doctor::issues::merge_issues;
 pub use format::span;
 pub use limits::capacity::Capacity;
 pub use reports::workbook;

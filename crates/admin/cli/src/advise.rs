@@ -1,41 +1,46 @@
 //! `gateway advise`: evaluates the current limits against recorded requests.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::cell;
-use super::time_range::{TimeRangeArgs, entries, format_range, send_with_spinner};
-use serde_json::Value;
+use super::output::text_cell;
+use super::time_range::{TimeRangeArgs, call_with_spinner, format_range};
+use admin_api::diagnostics::advice::{self, Advice, AdviceQuery, LimitAdvice, Recommendation};
 
 /// The maximum number of lines under each heading.
 const LINES_MAX: usize = 10;
 
-const SECTIONS: [(&str, &str); 5] = [
-    ("binds_daily", "Limits reached every day"),
-    ("binds_sometimes", "Limits reached occasionally"),
-    ("waits_behind", "API keys delayed by other keys"),
-    ("would_save", "Recommendations"),
-    ("never_binds", "Limits never reached"),
-];
-
 pub(super) async fn run(context: &Context, time: &TimeRangeArgs) -> Result<(), Failure> {
-    let advice =
-        send_with_spinner(context, time.add_to_query(Call::get(&["advice"])), "Replaying recorded requests").await?;
-    context.output.show(&advice, render)?;
-    context.output.notes(&advice)
+    let query = AdviceQuery { requests_max: None, time: time.fields() };
+    let advice = call_with_spinner(context, advice::GET.with_query(&query), "Replaying recorded requests").await?;
+    context.output.show(&advice, |advice| render(advice))?;
+    context.output.print_notes(&advice.notes)
 }
 
-fn render(advice: &Value) -> String {
-    let line = |one: &Value| match one["command"].as_str() {
-        Some(_) => format!("  {}\n    {}", cell(&one["sentence"]), cell(&one["command"])),
-        None => format!("  {}", cell(&one["sentence"])),
+fn render(advice: &Advice) -> String {
+    let line = |text: &str| format!("  {}", text_cell(text));
+    let limit = |limit: &LimitAdvice| line(&limit.sentence);
+    let recommendation = |change: &Recommendation| match &change.command {
+        Some(command) => format!("{}\n  {}", line(&change.sentence), line(command)),
+        None => line(&change.sentence),
     };
-    let parts = SECTIONS.into_iter().filter_map(|(list, title)| {
-        let lines: Vec<String> = entries(advice, list).take(LINES_MAX).map(line).collect();
-        (!lines.is_empty()).then(|| format!("\n\n{title}\n{}", lines.join("\n")))
-    });
-    let parts = Some(parts.collect::<String>()).filter(|parts| !parts.is_empty());
-    let none = || "\nNo limits applied to these requests.".to_owned();
-    let requests = base::format::plural(advice["requests"].as_u64().unwrap_or(0), "request");
-    format!("{}: replayed {requests} against the current limits.{}", format_range(advice), parts.unwrap_or_else(none))
+    let sections = [
+        section("Limits reached every day", &advice.binds_daily, limit),
+        section("Limits reached occasionally", &advice.binds_sometimes, limit),
+        section("API keys delayed by other keys", &advice.waits_behind, |key| line(&key.sentence)),
+        section("Recommendations", &advice.would_save, recommendation),
+        section("Limits never reached", &advice.never_binds, limit),
+    ]
+    .concat();
+    format!(
+        "{}: replayed {} against the current limits.{}",
+        format_range(&advice.from, &advice.to),
+        base::format::plural(advice.requests, "request"),
+        if sections.is_empty() { "\nNo limits applied to these requests." } else { &sections }
+    )
+}
+
+/// Formats a heading and its entries. Returns an empty string if there are no entries.
+fn section<T>(title: &str, entries: &[T], line: impl Fn(&T) -> String) -> String {
+    let lines: Vec<String> = entries.iter().take(LINES_MAX).map(line).collect();
+    if lines.is_empty() { String::new() } else { format!("\n\n{title}\n{}", lines.join("\n")) }
 }

@@ -6,10 +6,11 @@
 use super::Context;
 use super::client::{Call, Client};
 use super::failure::Failure;
-use super::output::{cell, sanitize, table, time_text};
-use admin::{Finding, merge_reports};
+use super::output::{cell, sanitize, table, text_cell, time_text};
+use admin::merge_issues;
+use admin_api::diagnostics::doctor::{self, DoctorReport, Issue};
+use admin_api::diagnostics::rejections::{self, ListRejectionsQuery, Rejection};
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -41,43 +42,37 @@ pub(super) struct AuditArgs {
     last: usize,
 }
 
-#[derive(Debug, Default, Deserialize)]
-struct Findings {
-    /// The ID of the reporting node. Earlier releases do not report it.
-    node_id: Option<u64>,
-    findings: Vec<Finding>,
-}
-
 /// Returns the active issues that the endpoints report, most severe first.
-pub(super) async fn findings(context: &Context) -> Result<Vec<Finding>, Failure> {
+pub(super) async fn findings(context: &Context) -> Result<Vec<Issue>, Failure> {
     let clients: Vec<Client> = context.client.per_endpoint().collect();
-    let asked = clients.iter().map(|client| client.json::<Findings>(Call::get(&["doctor"])));
-    let answers = futures_util::future::join_all(asked).await;
-    if let Some(Err(failure)) = answers.iter().find(|answer| matches!(answer, Err(Failure::NotAllowed(_)))) {
+    let requests = clients.iter().map(|client| client.call(doctor::LIST_ISSUES.request()));
+    let responses = futures_util::future::join_all(requests).await;
+    if let Some(Err(failure)) = responses.iter().find(|response| matches!(response, Err(Failure::NotAllowed(_)))) {
         return Err(failure.clone());
     }
-    if answers.iter().all(Result::is_err) {
-        return Err(answers.into_iter().find_map(Result::err).unwrap_or(Failure::Unreachable(String::new())));
+    if responses.iter().all(Result::is_err) {
+        return Err(responses.into_iter().find_map(Result::err).unwrap_or(Failure::Unreachable(String::new())));
     }
-    let mut all: Vec<Finding> = Vec::new();
+    let mut all: Vec<Issue> = Vec::new();
     let mut running = BTreeSet::new();
-    for (client, answer) in clients.iter().zip(answers) {
-        match answer {
-            Ok(Findings { node_id, findings }) => {
+    for (client, response) in clients.iter().zip(responses) {
+        match response {
+            Ok(report) => {
+                let DoctorReport { node_id, findings, .. } = report.into_inner();
                 running.extend(node_id);
                 all.extend(findings);
             }
-            Err(failure) => all.push(Finding {
+            Err(failure) => all.push(Issue {
                 kind: "node_unreachable".to_owned(),
                 severity: "critical".to_owned(),
                 what: format!("The node at {} could not be checked. {failure}", client.display_endpoints()),
                 hits: "Requests to this address may fail.".to_owned(),
                 next: "Start the node, or check the network connection to it.".to_owned(),
-                ..Finding::default()
+                ..Issue::default()
             }),
         }
     }
-    Ok(merge_reports(all, &running))
+    Ok(merge_issues(all, &running))
 }
 
 /// Prints the active issues, and fails with exit code 3 if there are any.
@@ -116,12 +111,12 @@ async fn notes(context: &Context) -> String {
     .collect()
 }
 
-fn render_findings(all: &[Finding]) -> String {
+fn render_findings(all: &[Issue]) -> String {
     if all.is_empty() {
         return "No active issues.".to_owned();
     }
     let texts = all.iter().map(|finding| {
-        let Finding { kind, severity, since, what, hits, next, .. } = finding;
+        let Issue { kind, severity, since, what, hits, next, .. } = finding;
         let since = if since.is_empty() { String::new() } else { format!(", since {}", time_text(since)) };
         let what = sanitize(what);
         let hits = sanitize(hits);
@@ -133,35 +128,38 @@ fn render_findings(all: &[Finding]) -> String {
 
 impl RejectionsArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
+        let Self { id, key, reason, last } = self;
+        let query = ListRejectionsQuery { id, key, reason, limit: Some(last), all_nodes: true };
         let clients: Vec<Client> = context.client.per_endpoint().collect();
-        let asked = clients.iter().map(|client| {
-            let call = Call::get(&["refusals"]).query("id", self.id.clone()).query("key", self.key.clone());
-            client.json::<Value>(
-                call.query("reason", self.reason.clone())
-                    .query("limit", Some(self.last))
-                    .query("all_nodes", Some(true)),
-            )
-        });
-        let answers = futures_util::future::join_all(asked).await;
-        if answers.iter().all(Result::is_err) {
-            return Err(answers.into_iter().find_map(Result::err).unwrap_or(Failure::Unreachable(String::new())));
+        let requests = clients.iter().map(|client| client.list(rejections::LIST.with_query(&query)));
+        let responses = futures_util::future::join_all(requests).await;
+        if responses.iter().all(Result::is_err) {
+            return Err(responses.into_iter().find_map(Result::err).unwrap_or(Failure::Unreachable(String::new())));
         }
-        let found = answers.into_iter().flatten().filter_map(|mut answer| match answer["refusals"].take() {
-            Value::Array(refusals) => Some(refusals),
-            _ => None,
-        });
+        let mut all: Vec<_> = responses.into_iter().flatten().flatten().collect();
         // Each queried node has also queried its peers, so remove duplicates.
-        let mut seen = std::collections::HashSet::new();
-        let mut all: Vec<Value> =
-            found.flatten().filter(|one| seen.insert((one["node"].to_string(), one["id"].to_string()))).collect();
-        all.sort_by(|a, b| b["at"].as_str().cmp(&a["at"].as_str()));
-        all.truncate(usize::try_from(self.last).unwrap_or(usize::MAX));
+        let mut seen = BTreeSet::new();
+        all.retain(|rejection| seen.insert((rejection.node, rejection.id.clone())));
+        all.sort_by(|a, b| b.at.cmp(&a.at));
+        all.truncate(usize::try_from(last).unwrap_or(usize::MAX));
         context.output.show(&all, |all| {
-            let columns = ["at", "id", "key", "status", "reason", "limit_of", "model", "message"];
             let head = ["TIME", "REQUEST", "KEY", "STATUS", "REASON", "LIMIT SCOPE", "MODEL", "MESSAGE"];
-            table(&head, all.iter().map(|row| columns.map(|column| cell(&row[column]))))
+            table(&head, all.iter().map(|rejection| rejection_row(rejection)))
         })
     }
+}
+
+fn rejection_row(rejection: &Rejection) -> [String; 8] {
+    [
+        text_cell(&*rejection.at),
+        text_cell(&*rejection.id),
+        text_cell(rejection.key.as_deref()),
+        rejection.status.to_string(),
+        text_cell(&*rejection.reason),
+        text_cell(rejection.limit_of.as_deref()),
+        text_cell(rejection.model.as_deref()),
+        text_cell(&*rejection.message),
+    ]
 }
 
 impl AuditArgs {
@@ -196,16 +194,16 @@ mod tests {
 
     #[test]
     fn each_finding_shows_its_impact_and_next_step() {
-        let finding = Finding {
+        let finding = Issue {
             kind: "database_down".into(),
             severity: "critical".into(),
             since: "2026-12-21T08:00:00.5Z".into(),
             what: "the database does not answer".into(),
             hits: "new keys".into(),
             next: "start it".into(),
-            ..Finding::default()
+            ..Issue::default()
         };
-        let text = "critical  database_down, since 2026-12-21 08:00:00 UTC\n  the database does not answer\n  \
+        let text = "critical  database_down, since 2026-12-21 08:00:00 UTC\n  the database does not response\n  \
                     Impact: new keys\n  Next step: start it";
         assert_eq!(render_findings(&[finding]), text);
     }

@@ -5,10 +5,15 @@ mod set;
 mod word_list;
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
+use admin_api::Patch;
+use admin_api::guardrails::changes::{
+    self, GuardrailUpdate, UndoGuardrailChangeRequest, UpdateGuardrailSettingsRequest,
+};
+use admin_api::guardrails::dry_run::{self, TestGuardrailsRequest, TrialGuardrail};
+use admin_api::guardrails::rules;
+use admin_api::guardrails::stats::{self, GuardrailStatsQuery};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 use std::io::Read;
 
 #[derive(Debug, Subcommand)]
@@ -115,8 +120,8 @@ impl FirewallCommand {
         let client = &context.client;
         match self {
             FirewallCommand::List => {
-                let rules: Value = client.json(Call::get(&["firewall"])).await?;
-                context.output.show(&rules, display::render_list)
+                let list = client.call(rules::LIST.request()).await?;
+                context.output.show(&list, |list| display::render_list(list))
             }
             FirewallCommand::Set(args) => set::run(context, *args).await,
             FirewallCommand::Delete { rule } => {
@@ -126,27 +131,27 @@ impl FirewallCommand {
                         set::ALL_RULES,
                     )?;
                 }
-                let left: Value = client.json(Call::delete(&["firewall", "rules", &rule])).await?;
-                context.output.show(&left, |left| display::render_removal(&rule, left))
+                let remaining = client.call(changes::DELETE.request().at(&rule)).await?;
+                context.output.show(&remaining, |remaining| display::render_removal(&rule, remaining))
             }
             FirewallCommand::Undo => {
-                let rules: Value = client.json(Call::post(&["firewall", "undo"], &json!({}))).await?;
-                context.output.show(&rules, display::render_list)
+                let list = client.call(changes::UNDO.with_body(&UndoGuardrailChangeRequest { version: None })).await?;
+                context.output.show(&list, |list| display::render_list(list))
             }
             FirewallCommand::Test(args) => {
                 let TestArgs { text, scope, pattern } = *args;
                 let text = if text == "-" { standard_input()? } else { text };
-                let tried: Vec<Value> =
-                    pattern.iter().map(|pattern| json!({ "name": "tried", "pattern": pattern })).collect();
-                let body = json!({ "text": text, "as": scope.text(), "rules": tried });
-                let found: Value = client.json(Call::post(&["firewall", "test"], &body)).await?;
-                context.output.show(&found, display::render_matches)
+                let trial = pattern.map(|pattern| TrialGuardrail {
+                    name: Some("tried".to_owned()),
+                    rule: GuardrailUpdate { pattern: Some(pattern), ..GuardrailUpdate::default() },
+                });
+                let body = TestGuardrailsRequest { text, r#as: scope.text(), rules: trial.into_iter().collect() };
+                let test = client.call(dry_run::TEST.with_body(&body)).await?;
+                context.output.show(&test, |test| display::render_matches(test))
             }
             FirewallCommand::Stats { since, until, by } => {
-                let call =
-                    Call::get(&["firewall", "stats"]).query("since", since).query("until", until).query("by", by);
-                let stats: Value = client.json(call).await?;
-                context.output.show(&stats, display::stats)
+                let stats = client.call(stats::GET.with_query(&GuardrailStatsQuery { since, until, by })).await?;
+                context.output.show(&stats, |stats| display::render_stats(stats))
             }
             FirewallCommand::CodingAgent { scope, off } => {
                 let unnamed = || {
@@ -156,22 +161,29 @@ impl FirewallCommand {
                             .to_owned(),
                     )
                 };
-                let body =
-                    json!({ if off { "no_coding_agent" } else { "coding_agent" }: scope.text().ok_or_else(unnamed)? });
-                let set: Value = client.json(Call::put(&["firewall", "settings"], &body)).await?;
-                context.output.show(&set, display::settings)
+                let scope = scope.text().ok_or_else(unnamed)?;
+                let (coding_agent, no_coding_agent) = if off { (None, Some(scope)) } else { (Some(scope), None) };
+                let body = UpdateGuardrailSettingsRequest { coding_agent, no_coding_agent, ..Default::default() };
+                update_settings(context, &body).await
             }
             FirewallCommand::Settings { unreadable, trusted_tools, trust_none } => {
                 let tools = (trust_none || !trusted_tools.is_empty()).then_some(trusted_tools);
-                let mut body = json!({ "unreadable": unreadable });
-                if let Some(tools) = tools {
-                    body["trusted_tools"] = json!(tools);
-                }
-                let set: Value = client.json(Call::put(&["firewall", "settings"], &body)).await?;
-                context.output.show(&set, display::settings)
+                let body = UpdateGuardrailSettingsRequest {
+                    version: None,
+                    unreadable,
+                    trusted_tools: Patch::set_if_some(tools),
+                    coding_agent: None,
+                    no_coding_agent: None,
+                };
+                update_settings(context, &body).await
             }
         }
     }
+}
+
+async fn update_settings(context: &Context, body: &UpdateGuardrailSettingsRequest) -> Result<(), Failure> {
+    let list = context.client.call(changes::UPDATE_SETTINGS.with_body(body)).await?;
+    context.output.show(&list, |list| display::render_global_settings(list))
 }
 
 fn standard_input() -> Result<String, Failure> {

@@ -1,13 +1,13 @@
 //! `gateway impact`: which keys a limit rejected or charged, and refunds.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
-use super::time_range::{TimeRangeArgs, entries, format_range, format_usd, send_with_spinner, span};
-use base::format::{count, plural};
+use super::output::{table, text_cell};
+use super::time_range::{TimeRangeArgs, call_with_spinner, format_range, span};
+use admin_api::TimeRange;
+use admin_api::diagnostics::impact::{self, ImpactReport, ImpactSelection, KeyImpact, QuotaRefund};
+use base::format::{count, money, plural};
 use clap::Args;
-use serde_json::Value;
 
 /// The maximum number of keys in the table.
 const LINES_MAX: usize = 20;
@@ -33,55 +33,50 @@ pub(super) struct ImpactArgs {
 
 impl ImpactArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let call = self
-            .time
-            .add_to_query(Call::get(&["damage"]))
-            .query("limit", Some(&self.limit))
-            .query("key", self.key.as_ref());
-        let found = send_with_spinner(context, call, "Analyzing recorded requests").await?;
-        if !self.repair || entries(&found, "gives_back").next().is_none() {
-            return context.output.show(&found, render);
+        let selection = ImpactSelection { limit: Some(self.limit.clone()), key: self.key, time: self.time.fields() };
+        let report =
+            call_with_spinner(context, impact::GET.with_query(&selection), "Analyzing recorded requests").await?;
+        if !self.repair || report.gives_back.is_empty() {
+            return context.output.show(&report, |report| render(report));
         }
-        context.output.progress(&render(&found))?;
+        context.output.progress(&render(&report))?;
         context.confirm("This refunds the amounts listed above", &self.limit)?;
         // Use exactly the time range that was shown.
-        let body =
-            serde_json::json!({ "limit": self.limit, "key": self.key, "from": found["from"], "to": found["to"] });
-        let done = send_with_spinner(context, Call::post(&["damage"], &body), "Refunding").await?;
-        context.output.show(&done, render_refunds)
+        let time = TimeRange { last_s: None, from: Some(report.from.clone()), to: Some(report.to.clone()) };
+        let request = impact::REFUND.with_body(&ImpactSelection { time, ..selection });
+        let refund = call_with_spinner(context, request, "Refunding").await?;
+        context.output.show(&refund, |refund| render_refunds(refund))
     }
 }
 
-fn render(damage: &Value) -> String {
-    let row = |one: &Value| {
-        let waited = span(one["wait_total_ms"].as_u64().unwrap_or(0).saturating_mul(1_000));
-        let number = |field: &str| one[field].as_u64().map_or_else(|| cell(&one[field]), count);
+fn render(report: &ImpactReport) -> String {
+    let row = |key: &KeyImpact| {
         [
-            cell(&one["key"]),
-            number("refused"),
-            waited,
-            number("calls"),
-            number("tokens"),
-            format_usd(&one["cost_nano_usd"]),
+            text_cell(&*key.key),
+            count(key.refused),
+            span(key.wait_total_ms.saturating_mul(1_000)),
+            count(key.calls),
+            count(key.tokens),
+            money(key.cost_nano_usd),
         ]
     };
     let keys = table(
         &["KEY", "REJECTED", "QUEUE TIME", "REQUESTS", "TOKENS", "COST"],
-        entries(damage, "keys").take(LINES_MAX).map(row),
+        report.keys.iter().take(LINES_MAX).map(row),
     );
-    let more = entries(damage, "keys").skip(LINES_MAX).count() as u64 + damage["more_keys"].as_u64().unwrap_or(0);
-    let more = match more {
+    let more = match report.keys.len().saturating_sub(LINES_MAX) as u64 + report.more_keys {
         0 => String::new(),
         more => format!("\n{} not shown. Use `--output json` for a longer list.", plural(more, "more key")),
     };
-    format!("{}\n{}\n\n{keys}{more}\n\n{}", format_range(damage), cell(&damage["summary"]), render_refunds(damage))
+    let range = format_range(&report.from, &report.to);
+    format!("{range}\n{}\n\n{keys}{more}\n\n{}", text_cell(&*report.summary), render_refunds(report))
 }
 
-fn render_refunds(damage: &Value) -> String {
-    if entries(damage, "gives_back").next().is_none() {
+fn render_refunds(report: &ImpactReport) -> String {
+    if report.gives_back.is_empty() {
         return "There is nothing to refund. None of these requests count toward a current budget or quota.".to_owned();
     }
-    let row = |one: &Value| [cell(&one["limit"]["of"]), cell(&one["limit"]["in_words"]), cell(&one["in_words"])];
-    let title = if damage["is_repaired"] == true { "Refunded:" } else { "Add `--refund` to refund these amounts:" };
-    format!("{title}\n{}", table(&["SCOPE", "QUOTA", "AMOUNT"], entries(damage, "gives_back").map(row)))
+    let row = |refund: &QuotaRefund| [&*refund.limit.of, &refund.limit.in_words, &refund.in_words].map(text_cell);
+    let title = if report.is_repaired { "Refunded:" } else { "Add `--refund` to refund these amounts:" };
+    format!("{title}\n{}", table(&["SCOPE", "QUOTA", "AMOUNT"], report.gives_back.iter().map(row)))
 }

@@ -2,14 +2,17 @@
 //!
 //! Each command is parsed as usual, and the request that it would send is submitted for a preview instead.
 
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{Output, cell, table};
-use super::time_range::{TimeRangeArgs, entries, format_range, format_usd, send_with_spinner, span};
+use super::output::{Output, table, text_cell};
+use super::time_range::{TimeRangeArgs, call_with_spinner, format_range, span};
 use super::{Command, Context, Format, TopLevelCommand, help};
-use base::format::plural;
+use admin_api::Response;
+use admin_api::diagnostics::preview::{
+    self, Preview, PreviewChange, PreviewComparison, PreviewOutcome, PreviewRequest,
+};
+use base::format::{money, plural};
 use clap::{Args, Parser};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 /// The maximum number of keys in the table.
 const LINES_MAX: usize = 20;
@@ -42,24 +45,30 @@ pub(super) struct PreviewArgs {
     time: TimeRangeArgs,
 }
 
+/// The JSON output: the response, and the commands that were previewed.
+#[derive(Serialize)]
+struct PreviewOutput {
+    commands: Vec<String>,
+    #[serde(flatten)]
+    preview: Response<Preview>,
+}
+
 impl PreviewArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let mut changes = Vec::new();
         for command in &self.commands {
             changes.push(change(context, command).await?);
         }
-        let mut body = self.time.body();
-        body["changes"] = changes.into();
-        let mut preview =
-            send_with_spinner(context, Call::post(&["preview"], &body), "Replaying recorded requests").await?;
-        preview["commands"] = self.commands.into();
-        context.output.show(&preview, render)?;
-        context.output.notes(&preview)
+        let body = PreviewRequest { changes, requests_max: None, time: self.time.fields() };
+        let preview = call_with_spinner(context, preview::RUN.with_body(&body), "Replaying recorded requests").await?;
+        let output = PreviewOutput { commands: self.commands, preview };
+        context.output.show(&output, |output| render(&output.preview))?;
+        context.output.print_notes(&output.preview.notes)
     }
 }
 
 /// Returns the request that a command would send.
-async fn change(context: &Context, typed: &str) -> Result<Value, Failure> {
+async fn change(context: &Context, typed: &str) -> Result<PreviewChange, Failure> {
     let unclosed = || Failure::Usage(format!("The command `{typed}` has an unclosed quotation mark."));
     let words = shlex::split(typed).ok_or_else(unclosed)?;
     let words: Vec<&str> = words.iter().map(String::as_str).skip_while(|word| *word == "gateway").collect();
@@ -78,9 +87,9 @@ async fn change(context: &Context, typed: &str) -> Result<Value, Failure> {
         let error = error.to_string();
         Failure::Usage(format!("Invalid command `{typed}`: {}", error.trim_start_matches("error: ").trim_end()))
     })?;
-    let (client, kept) = context.client.capture_changes();
+    let (client, captured) = context.client.capture_changes();
     let context = Context { client, output: Output::new(Format::Json), yes: true, confirmed: None };
-    let ended = match command.run {
+    let result = match command.run {
         TopLevelCommand::Model { run } => run.run(&context).await,
         TopLevelCommand::Pool { run } => run.run(&context).await,
         TopLevelCommand::Key { run } => run.run(&context).await,
@@ -91,49 +100,44 @@ async fn change(context: &Context, typed: &str) -> Result<Value, Failure> {
         TopLevelCommand::Schedule { run } => run.run(&context).await,
         _ => Ok(()),
     };
-    kept.get().cloned().ok_or_else(|| ended.err().unwrap_or_else(unknown))
+    let change = captured.get().and_then(|change| PreviewChange::deserialize(change).ok());
+    change.ok_or_else(|| result.err().unwrap_or_else(unknown))
 }
 
-fn render(preview: &Value) -> String {
-    let head = format!("{}\n{}", format_range(preview), cell(&preview["summary"]));
-    if preview["all"]["requests"] == 0 {
+fn render(preview: &Preview) -> String {
+    let head = format!("{}\n{}", format_range(&preview.from, &preview.to), text_cell(&*preview.summary));
+    if preview.all.requests == 0 {
         return head;
     }
-    let row = |one: &Value| {
-        let each = |field: &str, shown: &dyn Fn(&Value) -> String| {
-            let [happened, today, changed] = ["happened", "today", "changed"].map(|run| shown(&one[run][field]));
-            let [least, most] = [0, 1].map(|end| &one["range"][field][end]);
-            let range = match one["is_close"] == false && least != most {
-                true => format!(" ({} to {})", shown(least), shown(most)),
-                false => String::new(),
-            };
-            format!(
-                "{today} -> {changed}{range}{}",
-                if happened == today || one["is_confirmed"] == true {
-                    String::new()
-                } else {
-                    format!(" (actual: {happened})")
-                }
-            )
-        };
-        let wait = |ms: &Value| span(ms.as_u64().unwrap_or(0).saturating_mul(1_000));
-        let key = if one["key"].is_null() { "all".to_owned() } else { cell(&one["key"]) };
-        [
-            key,
-            cell(&one["requests"]),
-            each("refused", &cell),
-            each("wait_median_ms", &wait),
-            each("wait_p95_ms", &wait),
-            each("cost_nano_usd", &format_usd),
-        ]
-    };
-    let rows = entries(preview, "keys").take(LINES_MAX).chain([&preview["all"]]).map(row);
-    let more = entries(preview, "keys").skip(LINES_MAX).count() as u64 + preview["more_keys"].as_u64().unwrap_or(0);
-    let more = if more > 0 {
-        format!("\nNot shown: {} with smaller changes. Use `--output json` to see more.", plural(more, "API key"))
-    } else {
-        String::new()
+    let rows = preview.keys.iter().take(LINES_MAX).map(|key| row(&key.key, &key.comparison));
+    let rows = rows.chain([row("all", &preview.all)]);
+    let more = match preview.keys.len().saturating_sub(LINES_MAX) as u64 + preview.more_keys {
+        0 => String::new(),
+        more => {
+            format!("\nNot shown: {} with smaller changes. Use `--output json` to see more.", plural(more, "API key"))
+        }
     };
     let table = table(&["KEY", "REQUESTS", "REJECTED", "P50 QUEUE TIME", "P95 QUEUE TIME", "COST"], rows);
     format!("{head}\n\nWith the current limits -> with the change:\n{table}{more}")
+}
+
+fn row(key: &str, comparison: &PreviewComparison) -> [String; 6] {
+    let cell = |field: fn(&PreviewOutcome) -> u64, range: Option<[u64; 2]>, format: fn(u64) -> String| {
+        let [actual, current, changed] =
+            [&comparison.happened, &comparison.today, &comparison.changed].map(|outcome| format(field(outcome)));
+        let range = range.filter(|[low, high]| !comparison.is_close && low != high);
+        let range = range.map(|[low, high]| format!(" ({} to {})", format(low), format(high))).unwrap_or_default();
+        let is_confirmed = actual == current || comparison.is_confirmed;
+        let actual = if is_confirmed { String::new() } else { format!(" (actual: {actual})") };
+        format!("{current} -> {changed}{range}{actual}")
+    };
+    let wait = |ms: u64| span(ms.saturating_mul(1_000));
+    [
+        text_cell(key),
+        comparison.requests.to_string(),
+        cell(|outcome| outcome.refused, Some(comparison.range.refused), |count| count.to_string()),
+        cell(|outcome| outcome.wait_median_ms, Some(comparison.range.wait_median_ms), wait),
+        cell(|outcome| outcome.wait_p95_ms, None, wait),
+        cell(|outcome| outcome.cost_nano_usd, None, money),
+    ]
 }

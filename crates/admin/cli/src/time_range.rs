@@ -6,7 +6,7 @@ use super::failure::Failure;
 use super::output::time_text;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::time::Duration;
 
 /// Which requests.
@@ -29,18 +29,6 @@ impl TimeRangeArgs {
     pub(super) fn fields(&self) -> admin_api::TimeRange {
         let last_s = self.last.map(|last| last.as_secs());
         admin_api::TimeRange { last_s, from: self.from.clone(), to: self.to.clone() }
-    }
-
-    /// Returns the time range as request body fields.
-    pub(super) fn body(&self) -> Value {
-        json!({ "last_s": self.last.map(|last| last.as_secs()), "from": self.from, "to": self.to })
-    }
-
-    /// Adds the time range to a request as query parameters.
-    pub(super) fn add_to_query(&self, call: Call) -> Call {
-        call.query("last_s", self.last.map(|last| last.as_secs()))
-            .query("from", self.from.as_ref())
-            .query("to", self.to.as_ref())
     }
 }
 
@@ -69,9 +57,8 @@ pub(super) async fn send_with_spinner(context: &Context, call: Call, doing: &'st
 }
 
 /// Formats the time range that a response covers.
-pub(super) fn format_range(answer: &Value) -> String {
-    let [from, to] = ["from", "to"].map(|field| time_text(answer[field].as_str().unwrap_or("-")));
-    format!("From {from} to {to}")
+pub(super) fn format_range(from: &str, to: &str) -> String {
+    format!("From {} to {}", time_text(from), time_text(to))
 }
 
 /// Returns the entries of the list `name` in a response.
@@ -82,9 +69,4 @@ pub(super) fn entries<'a>(answer: &'a Value, name: &str) -> impl Iterator<Item =
 /// Formats microseconds for a table cell.
 pub(super) fn span(us: u64) -> String {
     base::format::duration(us)
-}
-
-/// Formats nano-USD for a table cell.
-pub(super) fn format_usd(nano_usd: &Value) -> String {
-    base::format::signed_money(nano_usd.as_i64().unwrap_or(i64::MAX))
 }

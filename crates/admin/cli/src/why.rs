@@ -1,13 +1,15 @@
 //! `gateway why`: explains the decisions about a request with a three-sentence summary and details.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, pairs, table};
-use super::time_range::{entries, format_usd, span};
-use base::format::{count, plural};
+use super::output::{number, pairs, table, text_cell};
+use super::time_range::span;
+use admin_api::Patch;
+use admin_api::diagnostics::explanations::{
+    self, AttemptAmounts, AttemptExplanation, ExplainRequestQuery, LimitShare, RequestExplanation,
+};
+use base::format::{attempt_outcome, count, money, plural};
 use clap::Args;
-use serde_json::Value;
 use store::identity::Dollars;
 
 #[derive(Debug, Args)]
@@ -31,171 +33,139 @@ impl WhyArgs {
     /// Queries as an admin or team lead. If the caller is neither, or `is_own` is set, queries the caller's own
     /// requests.
     pub(super) async fn run(self, context: &Context, is_own: bool) -> Result<(), Failure> {
-        let said = self.words.join(" ");
-        let id = said.contains("req_").then_some(&said);
-        let own = || Call::get(&["me", "why"]).query("id", id).query("at", id.is_none().then_some(&said));
-        let key = self.words.first().filter(|_| id.is_none());
-        let at = self.words[1..].join(" ");
-        let of_all = Call::get(&["why"])
-            .query("id", id)
-            .query("key", key)
-            .query("at", key.map(|_| at).filter(|at| !at.is_empty()));
-        let story: Value = match context.client.json(if is_own { own() } else { of_all }).await {
-            Err(Failure::NotAllowed(why)) if !is_own => match context.client.json(own()).await {
-                Err(Failure::NotAllowed(_)) => return Err(Failure::NotAllowed(why)),
+        let text = self.words.join(" ");
+        let (own_query, admin_query) = if text.contains("req_") {
+            let query = ExplainRequestQuery { id: Some(text), key: None, at: None };
+            (query.clone(), query)
+        } else {
+            let at = Some(self.words[1..].join(" ")).filter(|at| !at.is_empty());
+            (
+                ExplainRequestQuery { id: None, key: None, at: Some(text) },
+                ExplainRequestQuery { id: None, key: self.words.first().cloned(), at },
+            )
+        };
+        let own = || explanations::EXPLAIN_OWN.with_query(&own_query);
+        let request = if is_own { own() } else { explanations::EXPLAIN.with_query(&admin_query) };
+        let explanation = match context.client.call(request).await {
+            Err(Failure::NotAllowed(message)) if !is_own => match context.client.call(own()).await {
+                Err(Failure::NotAllowed(_)) => return Err(Failure::NotAllowed(message)),
                 other => other?,
             },
             other => other?,
         };
-        context.output.show(&story, render)
+        context.output.show(&explanation, |explanation| render(explanation))
     }
 }
 
-fn render(story: &Value) -> String {
-    let sentences: Vec<String> = entries(story, "sentences").map(cell).collect();
-    let limit = &story["limit"];
-    let around = &story["around"];
-    let met = format!(
-        "{}: {}{}",
-        cell(&limit["of"]),
-        cell(&limit["in_words"]),
-        if limit["is_providers"] == true { ", reported by the provider" } else { "" }
-    );
-    let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let around = format!(
-        "{} within {} s: {} rejected, {} queued",
-        plural(number(&around["requests"]), "request"),
-        around["within_s"],
-        count(number(&around["refused"])),
-        count(number(&around["waited"]))
-    );
-    let is = |field: &str, text: String| {
-        if story[field].is_null() || story[field] == false || story[field] == 0 { String::new() } else { text }
+fn render(explanation: &RequestExplanation) -> String {
+    let sentences: Vec<String> = explanation.sentences.iter().map(|sentence| text_cell(&**sentence)).collect();
+    let since = match &explanation.held_since {
+        Patch::Set(time) => format!("since {}", text_cell(&**time)),
+        Patch::Keep | Patch::Clear => "when the request arrived".to_owned(),
     };
-    let details = pairs([
-        ("request", cell(&story["id"])),
-        ("node", cell(&story["node"])),
-        ("user", cell(&story["user"])),
-        ("team", cell(&story["team"])),
-        ("limit", is("limit", met)),
-        (
-            "identical rejections",
-            Some(&story["equal_refusals"])
-                .filter(|equal| **equal != 1)
-                .map(|equal| is("equal_refusals", format!("{equal} within the same 10 s")))
-                .unwrap_or_default(),
-        ),
-        (
-            "sampled",
-            is(
-                "is_of_flood",
-                "too many requests were rejected to record each one, so this shows the first identical rejection"
-                    .to_owned(),
-            ),
-        ),
-        ("nearby traffic", is("around", around)),
-        (
-            "still running",
-            is(
-                "holders_unknown",
-                format!(
-                    "{} counted toward the limit but had not finished; see `gateway top`",
-                    plural(number(&story["holders_unknown"]), "request")
-                ),
-            ),
-        ),
-        (
-            "partial data",
-            is(
-                "is_partial",
-                "there were too many requests to analyze, so the lists cover only those closest in time".to_owned(),
-            ),
-        ),
-    ]);
-    let since = story["held_since"]
-        .as_str()
-        .map_or_else(|| "when the request arrived".to_owned(), |_| format!("since {}", cell(&story["held_since"])));
     let lists = [
-        ("held_by", format!("API keys that used the limit {since}:")),
-        ("went_first", "API keys served first while this request was queued:".to_owned()),
+        (format!("API keys that used the limit {since}:"), &explanation.held_by),
+        ("API keys served first while this request was queued:".to_owned(), &explanation.went_first),
     ];
-    let lists = lists.into_iter().filter(|(list, _)| entries(story, list).next().is_some());
-    let lists = lists.map(|(list, title)| format!("{title}\n{}", shares(story, list)));
-    [sentences.join("\n"), details, render_attempts(story)].into_iter().chain(lists).collect::<Vec<_>>().join("\n\n")
+    let lists = lists.into_iter().filter_map(|(title, shares)| {
+        let shares = shares.as_deref().filter(|shares| !shares.is_empty())?;
+        Some(format!("{title}\n{}", render_shares(shares)))
+    });
+    let sections = [sentences.join("\n"), render_details(explanation), render_attempts(&explanation.tries)];
+    sections.into_iter().chain(lists).collect::<Vec<_>>().join("\n\n")
 }
 
-fn render_attempts(story: &Value) -> String {
-    let tokens = |of: &Value| plural(of["quota_tokens"].as_u64().unwrap_or(0), "token");
-    let amounts = |of: &Value| match of["cost_nano_usd"].as_u64() {
+fn render_details(explanation: &RequestExplanation) -> String {
+    let limit = explanation.limit.as_ref().map(|limit| {
+        let source = if limit.is_providers == Some(true) { ", reported by the provider" } else { "" };
+        format!("{}: {}{source}", text_cell(limit.of.as_deref()), text_cell(&*limit.in_words))
+    });
+    let identical = explanation.equal_refusals.filter(|rejections| *rejections > 1);
+    let sampled = "too many requests were rejected to record each one, so this shows the first identical rejection";
+    let nearby = explanation.around.as_ref().map(|nearby| {
+        format!(
+            "{} within {} s: {} rejected, {} queued",
+            plural(nearby.requests, "request"),
+            nearby.within_s,
+            count(nearby.refused),
+            count(nearby.waited)
+        )
+    });
+    let running = explanation.holders_unknown.filter(|requests| *requests > 0).map(|requests| {
+        format!("{} counted toward the limit but had not finished; see `gateway top`", plural(requests, "request"))
+    });
+    let partial = "there were too many requests to analyze, so the lists cover only those closest in time";
+    let details = [
+        ("request", Some(text_cell(&*explanation.id))),
+        ("node", Some(explanation.node.to_string())),
+        ("user", explanation.user.as_deref().map(text_cell)),
+        ("team", explanation.team.as_deref().map(text_cell)),
+        ("limit", limit),
+        ("identical rejections", identical.map(|rejections| format!("{rejections} within the same 10 s"))),
+        ("sampled", explanation.is_of_flood.then(|| sampled.to_owned())),
+        ("nearby traffic", nearby),
+        ("still running", running),
+        ("partial data", (explanation.is_partial == Some(true)).then(|| partial.to_owned())),
+    ];
+    pairs(details.map(|(name, text)| (name, text.unwrap_or_default())))
+}
+
+fn render_attempts(attempts: &[AttemptExplanation]) -> String {
+    let amounts = |amounts: Option<&AttemptAmounts>| match amounts {
         None => "-".to_owned(),
-        Some(0) => tokens(of),
-        Some(_) => format!("{}, {}", tokens(of), format_usd(&of["cost_nano_usd"])),
+        Some(amounts) if amounts.cost_nano_usd == 0 => plural(amounts.quota_tokens, "token"),
+        Some(amounts) => format!("{}, {}", plural(amounts.quota_tokens, "token"), money(amounts.cost_nano_usd)),
     };
-    let per_million = |per_1k: &Value| Dollars(per_1k.as_u64().unwrap_or(0).saturating_mul(1_000));
-    let row = |one: &Value| {
-        let price = &one["price"];
-        let price = price.as_object().map(|_| {
-            format!(
-                "${} input, ${} output",
-                per_million(&price["input_nano_usd_per_1k"]),
-                per_million(&price["output_nano_usd_per_1k"])
-            )
+    let per_million = |per_1k: u64| Dollars(per_1k.saturating_mul(1_000));
+    let row = |attempt: &AttemptExplanation| {
+        let price = attempt.price.as_ref().map(|price| {
+            let [input, output] = [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k].map(per_million);
+            format!("${input} input, ${output} output")
         });
+        let status = attempt.status.filter(|status| *status > 0).map(|status| status.to_string());
         [
-            cell(&one["model"]),
-            cell(&one["target"]),
-            cell(&one["priority"]),
-            span(one["wait_us"].as_u64().unwrap_or(0)),
-            format!(
-                "{} {}",
-                outcome(&one["outcome"]),
-                one["status"]
-                    .as_u64()
-                    .filter(|status| *status > 0)
-                    .map(|status| status.to_string())
-                    .unwrap_or_default()
-            ),
-            amounts(&one["reserved"]),
-            amounts(&one["charged"]),
+            text_cell(attempt.model.as_deref()),
+            text_cell(attempt.target.as_deref()),
+            number(attempt.priority.map(u64::from)),
+            span(attempt.wait_us),
+            format!("{} {}", text_cell(attempt_outcome(&attempt.outcome)), status.unwrap_or_default()),
+            amounts(attempt.reserved.as_ref()),
+            amounts(attempt.charged.as_ref()),
             price.unwrap_or_else(|| "-".to_owned()),
         ]
     };
     table(
         &["MODEL", "TARGET", "PRIORITY", "QUEUE TIME", "RESULT", "RESERVED", "CHARGED", "PRICE PER 1M TOKENS"],
-        entries(story, "tries").map(row),
+        attempts.iter().map(row),
     )
 }
 
-/// Returns the display name of an attempt's outcome.
-fn outcome(outcome: &Value) -> String {
-    base::format::attempt_outcome(&cell(outcome)).to_owned()
-}
-
-fn shares(story: &Value, list: &str) -> String {
-    let row = |one: &Value| {
-        let key = if one["key"].is_null() { "other keys".to_owned() } else { cell(&one["key"]) };
+fn render_shares(shares: &[LimitShare]) -> String {
+    let row = |share: &LimitShare| {
         [
-            key,
-            cell(&one["user"]),
-            cell(&one["team"]),
-            cell(&one["requests"]),
-            cell(&one["in_words"]),
-            format!("{}%", one["percent"]),
+            text_cell(share.key.as_deref().unwrap_or("other keys")),
+            text_cell(share.user.as_deref()),
+            text_cell(share.team.as_deref()),
+            share.requests.to_string(),
+            text_cell(&*share.in_words),
+            format!("{}%", share.percent),
         ]
     };
-    table(&["KEY", "USER", "TEAM", "REQUESTS", "USED", "SHARE"], entries(story, list).map(row))
+    table(&["KEY", "USER", "TEAM", "REQUESTS", "USED", "SHARE"], shares.iter().map(row))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn upstream_errors_and_rejections_have_distinct_names() {
-        let text = render_attempts(
-            &json!({ "tries": [{ "outcome": "failed", "status": 400 }, { "outcome": "refused", "status": 429 }] }),
-        );
+        let attempt = |outcome: &str, status| AttemptExplanation {
+            outcome: outcome.to_owned(),
+            status: Some(status),
+            ..AttemptExplanation::default()
+        };
+        let text = render_attempts(&[attempt("failed", 400), attempt("refused", 429)]);
         assert!(text.contains("upstream error 400") && text.contains("rejected 429"), "{text}");
     }
 }

@@ -1,7 +1,7 @@
 //! The endpoint that lists recently rejected requests.
 
 use super::TROUBLESHOOTING_TAG as TAG;
-use crate::{Endpoint, NoBody, is_false};
+use crate::{Endpoint, NoBody, Page, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +45,12 @@ pub struct RejectionList {
     /// The IDs of the nodes that did not respond, if `all_nodes` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_nodes: Option<Vec<u64>>,
+}
+
+// The list always has a single page.
+impl Page for RejectionList {
+    type Item = Rejection;
+    const ITEMS: &str = "refusals";
 }
 
 // Nodes also send this type to each other. Its fields are in alphabetical order, like the released message.

@@ -1,11 +1,11 @@
 //! Running, queued and recently rejected requests by API key, for one node or the whole cluster.
 
 use crate::peers::{self, PeerCall};
+use admin_api::diagnostics::activity::{Activity, QueueActivity, RejectionActivity, RunningActivity};
 use engine::App;
 use futures_util::future::BoxFuture;
 use ledger::model::{Scope, ScopeKind};
 use raft::Leader;
-use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -16,49 +16,6 @@ const ROWS_MAX: usize = 20;
 /// The period for which rejections are reported: the last five minutes.
 const RECENT_WINDOW_US: u64 = 300_000_000;
 
-/// The API keys with the most running, queued and rejected requests, each list in descending order.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Activity {
-    running: Vec<RunningRow>,
-    waiting: Vec<QueuedRow>,
-    refused: Vec<RejectedRow>,
-    /// The nodes that were queried and did not respond.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    silent_nodes: Vec<u64>,
-}
-
-/// An API key and the model that it calls.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Caller {
-    model: String,
-    key_id: String,
-    key: Option<String>,
-}
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct RunningRow {
-    #[serde(flatten)]
-    caller: Caller,
-    running: u64,
-}
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct QueuedRow {
-    #[serde(flatten)]
-    caller: Caller,
-    waiting: u64,
-    /// The time that the oldest queued request has waited.
-    longest_us: u64,
-}
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct RejectedRow {
-    key: Option<String>,
-    client: Option<std::net::IpAddr>,
-    reason: String,
-    refused: u64,
-}
-
 /// Returns this node's activity.
 pub(crate) async fn collect_local(app: &App) -> Activity {
     let mut running = app.running.busiest();
@@ -66,23 +23,26 @@ pub(crate) async fn collect_local(app: &App) -> Activity {
     running.truncate(ROWS_MAX);
     waiting.truncate(ROWS_MAX);
     let scope = |id: [u8; 16]| Scope { kind: ScopeKind::Key, id };
-    let ids = running.iter().map(|(_, id, _)| *id).chain(waiting.iter().map(|one| one.key));
+    let ids = running.iter().map(|(_, id, _)| *id).chain(waiting.iter().map(|queue| queue.key));
     let names = app.identity.names(&ids.map(scope).collect::<Vec<_>>()).await;
-    let caller = |model: &str, id| Caller {
-        model: model.to_owned(),
+    let name = |id| names.get(&scope(id)).cloned();
+    let running = running.iter().map(|(model, id, requests)| RunningActivity {
+        model: model.to_string(),
         key_id: hex::encode(id),
-        key: names.get(&scope(id)).cloned(),
-    };
-    let running = running.iter().map(|(model, id, calls)| RunningRow { caller: caller(model, *id), running: *calls });
-    let waiting = waiting.iter().map(|one| QueuedRow {
-        caller: caller(&one.pool, one.key),
-        waiting: one.requests,
-        longest_us: one.longest_us,
+        key: name(*id),
+        running: *requests,
+    });
+    let waiting = waiting.iter().map(|queue| QueueActivity {
+        model: queue.pool.to_string(),
+        key_id: hex::encode(queue.key),
+        key: name(queue.key),
+        waiting: queue.requests,
+        longest_us: queue.longest_us,
     });
     let refused = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
-    let refused = refused.iter().take(ROWS_MAX).map(|(count, refused)| RejectedRow {
+    let refused = refused.iter().take(ROWS_MAX).map(|(count, refused)| RejectionActivity {
         key: refused.key.as_ref().map(|(_, name)| name.to_string()),
-        client: refused.client,
+        client: refused.client.map(|address| address.to_string()),
         reason: refused.reason.to_owned(),
         refused: *count,
     });
@@ -99,55 +59,66 @@ pub(crate) fn collect_cluster<'a>(app: &'a App, leader: &'a Leader) -> BoxFuture
     Box::pin(async move {
         let (mut all, others) =
             tokio::join!(collect_local(app), peers::query_all::<Activity>(leader, PeerCall::Activity, PEER_TIMEOUT));
-        for (node, said) in others {
-            match said {
-                Some(said) => all.add(said),
+        for (node, activity) in others {
+            match activity {
+                Some(activity) => add(&mut all, activity),
                 None => all.silent_nodes.push(node),
             }
         }
-        all.keep_largest();
+        keep_largest(&mut all);
         all
     })
 }
 
-impl Activity {
-    fn add(&mut self, other: Self) {
-        let is_same = |one: &Caller, other: &Caller| one.model == other.model && one.key_id == other.key_id;
-        for more in other.running {
-            match self.running.iter_mut().find(|known| is_same(&known.caller, &more.caller)) {
-                Some(known) => known.running += more.running,
-                None => self.running.push(more),
-            }
-        }
-        for more in other.waiting {
-            match self.waiting.iter_mut().find(|known| is_same(&known.caller, &more.caller)) {
-                Some(known) => {
-                    known.waiting += more.waiting;
-                    known.longest_us = known.longest_us.max(more.longest_us);
-                }
-                None => self.waiting.push(more),
-            }
-        }
-        for more in other.refused {
-            // A client without an API key is identified only by its address.
-            let is_same = |known: &&mut RejectedRow| {
-                known.key == more.key
-                    && known.reason == more.reason
-                    && (more.key.is_some() || known.client == more.client)
-            };
-            match self.refused.iter_mut().find(is_same) {
-                Some(known) => known.refused += more.refused,
-                None => self.refused.push(more),
-            }
+fn add(total: &mut Activity, other: Activity) {
+    for row in other.running {
+        match total.running.iter_mut().find(|known| known.model == row.model && known.key_id == row.key_id) {
+            Some(known) => known.running += row.running,
+            None => total.running.push(row),
         }
     }
+    for row in other.waiting {
+        match total.waiting.iter_mut().find(|known| known.model == row.model && known.key_id == row.key_id) {
+            Some(known) => {
+                known.waiting += row.waiting;
+                known.longest_us = known.longest_us.max(row.longest_us);
+            }
+            None => total.waiting.push(row),
+        }
+    }
+    for row in other.refused {
+        // A client without an API key is identified only by its address.
+        let is_same = |known: &&mut RejectionActivity| {
+            known.key == row.key && known.reason == row.reason && (row.key.is_some() || known.client == row.client)
+        };
+        match total.refused.iter_mut().find(is_same) {
+            Some(known) => known.refused += row.refused,
+            None => total.refused.push(row),
+        }
+    }
+}
 
-    fn keep_largest(&mut self) {
-        self.running.sort_by_key(|one| Reverse(one.running));
-        self.waiting.sort_by_key(|one| Reverse(one.waiting));
-        self.refused.sort_by_key(|one| Reverse(one.refused));
-        self.running.truncate(ROWS_MAX);
-        self.waiting.truncate(ROWS_MAX);
-        self.refused.truncate(ROWS_MAX);
+fn keep_largest(activity: &mut Activity) {
+    activity.running.sort_by_key(|row| Reverse(row.running));
+    activity.waiting.sort_by_key(|row| Reverse(row.waiting));
+    activity.refused.sort_by_key(|row| Reverse(row.refused));
+    activity.running.truncate(ROWS_MAX);
+    activity.waiting.truncate(ROWS_MAX);
+    activity.refused.truncate(ROWS_MAX);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_message_between_nodes_keeps_its_released_bytes() {
+        let released = concat!(
+            r#"{"running":[{"model":"m","key_id":"0a","key":"app","running":2}],"#,
+            r#""waiting":[{"model":"m","key_id":"0b","key":null,"waiting":1,"longest_us":5}],"#,
+            r#""refused":[{"key":null,"client":"10.0.0.1","reason":"invalid_api_key","refused":3}]}"#
+        );
+        let activity: Activity = serde_json::from_str(released).unwrap();
+        assert_eq!(serde_json::to_string(&activity).unwrap(), released);
     }
 }

@@ -50,7 +50,7 @@ pub(crate) async fn reachable_nodes(leader: &Leader) -> Vec<u64> {
 
 /// Merges the findings of several endpoints, worst first. `running` contains the IDs of the nodes that returned them, so none of these
 /// nodes is reported as down.
-pub fn merge_reports(findings: Vec<Finding>, running: &BTreeSet<u64>) -> Vec<Finding> {
+pub(super) fn merge_reports(findings: Vec<Finding>, running: &BTreeSet<u64>) -> Vec<Finding> {
     let running_node = |finding: &Finding| finding.about.parse().ok().filter(|id| running.contains(id));
     let cut_off: BTreeSet<u64> =
         findings.iter().filter(|finding| finding.kind == NODE_DOWN).filter_map(running_node).collect();

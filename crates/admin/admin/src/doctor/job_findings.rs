@@ -1,10 +1,10 @@
 //! Reports background jobs that fail, panic or hang, and lists all jobs for `gateway doctor --jobs`.
 
 use crate::doctor::findings::{KeyedFinding, new_finding};
+use admin_api::diagnostics::doctor::BackgroundJob;
 use engine::App;
 use gateway_config::redact;
 use jobs::JobStatus;
-use serde_json::{Value, json};
 use std::time::Duration;
 use store::format::rfc3339;
 
@@ -21,14 +21,17 @@ pub(crate) fn findings(app: &App) -> Vec<KeyedFinding> {
 }
 
 /// Returns the status of each of this node's jobs.
-pub(crate) fn list(app: &App) -> Vec<Value> {
+pub(crate) fn list(app: &App) -> Vec<BackgroundJob> {
     let node = app.node.to_str().ok().and_then(|node| node.parse::<u64>().ok());
-    let row = |job: JobStatus| {
-        json!({
-            "node": node, "name": job.name, "leader_only": job.is_leader_only, "instances": job.instances,
-            "last_success": job.last_success_us.map(rfc3339), "failures": job.failures, "panics": job.panics,
-            "error": job.failing.map(|streak| redact::text(&streak.error)),
-        })
+    let row = |job: JobStatus| BackgroundJob {
+        node,
+        name: job.name.to_owned(),
+        leader_only: job.is_leader_only,
+        instances: job.instances as u64,
+        last_success: job.last_success_us.map(rfc3339),
+        failures: job.failures,
+        panics: job.panics,
+        error: job.failing.map(|streak| redact::text(&streak.error)),
     };
     app.jobs().statuses().into_iter().map(row).collect()
 }

@@ -2,13 +2,13 @@
 
 use crate::doctor::findings::scope_argument;
 use crate::peers::{self, PeerCall};
+use admin_api::diagnostics::rejections::{Rejection, RejectionList};
 use engine::App;
 use engine::rejected_requests::RejectedRequest;
 use futures_util::future::BoxFuture;
 use ledger::model::Scope;
 use raft::Leader;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::format::rfc3339;
@@ -29,29 +29,34 @@ pub(crate) struct RejectionFilter {
 }
 
 impl RejectionFilter {
-    fn matches(&self, refused: &RejectedRequest) -> bool {
-        let of_key =
-            |key: &String| refused.key.as_ref().is_some_and(|(id, name)| Some(*id) == self.key_id || **name == **key);
-        self.id.as_ref().is_none_or(|id| refused.id.to_string() == *id)
-            && self.key.as_ref().is_none_or(of_key)
-            && self.reason.as_ref().is_none_or(|reason| refused.reason == *reason)
+    fn matches(&self, request: &RejectedRequest) -> bool {
+        let has_key =
+            |key: &String| request.key.as_ref().is_some_and(|(id, name)| Some(*id) == self.key_id || **name == **key);
+        self.id.as_ref().is_none_or(|id| request.id.to_string() == *id)
+            && self.key.as_ref().is_none_or(has_key)
+            && self.reason.as_ref().is_none_or(|reason| request.reason == *reason)
     }
 }
 
 /// Returns this node's matching rejections, newest first.
-pub(crate) async fn collect_local(app: &App, wanted: &RejectionFilter) -> Vec<Value> {
-    let found = app.refused.latest(wanted.most, |refused| wanted.matches(refused));
-    let scopes: BTreeSet<Scope> = found.iter().filter_map(|refused| refused.limit_of).collect();
+pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Rejection> {
+    let requests = app.refused.latest(filter.most, |request| filter.matches(request));
+    let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_of).collect();
     let names = app.identity.names(&scopes.into_iter().collect::<Vec<_>>()).await;
-    let shown = found.iter().map(|refused| {
-        let limit_of = refused.limit_of.map(|scope| scope_argument(scope, names.get(&scope)));
-        json!({
-            "at": rfc3339(refused.at_us), "id": refused.id.to_string(), "status": refused.status, "reason": refused.reason,
-            "key_id": refused.key.as_ref().map(|(id, _)| hex::encode(id)), "key": refused.key.as_ref().map(|(_, name)| &**name),
-            "client": refused.client, "model": refused.model.as_deref(), "limit_of": limit_of, "message": &*refused.message,
-        })
+    let rejections = requests.iter().map(|request| Rejection {
+        at: rfc3339(request.at_us),
+        client: request.client.map(|address| address.to_string()),
+        id: request.id.to_string(),
+        key: request.key.as_ref().map(|(_, name)| name.to_string()),
+        key_id: request.key.as_ref().map(|(id, _)| hex::encode(id)),
+        limit_of: request.limit_of.map(|scope| scope_argument(scope, names.get(&scope))),
+        message: request.message.to_string(),
+        model: request.model.as_deref().map(str::to_owned),
+        node: None,
+        reason: request.reason.to_owned(),
+        status: request.status,
     });
-    shown.collect()
+    rejections.collect()
 }
 
 /// Returns the matching rejections of all nodes, newest first and each with its node ID. Also returns the nodes that
@@ -59,27 +64,35 @@ pub(crate) async fn collect_local(app: &App, wanted: &RejectionFilter) -> Vec<Va
 pub(crate) fn collect_cluster<'a>(
     app: &'a App,
     leader: &'a Leader,
-    wanted: &'a RejectionFilter,
-) -> BoxFuture<'a, (Vec<Value>, Vec<u64>)> {
+    filter: &'a RejectionFilter,
+) -> BoxFuture<'a, RejectionList> {
     Box::pin(async move {
-        let call = PeerCall::Rejections { filter_json: serde_json::to_string(wanted).unwrap_or_default() };
-        let own = (leader.group().identity().node_id, Some(collect_local(app, wanted).await));
+        let call = PeerCall::Rejections { filter_json: serde_json::to_string(filter).unwrap_or_default() };
+        let own = (leader.group().identity().node_id, Some(collect_local(app, filter).await));
+        let others = peers::query_all::<Vec<Rejection>>(leader, call, PEER_TIMEOUT).await;
         let mut all = Vec::new();
-        let mut silent = Vec::new();
-        for (node, refusals) in
-            peers::query_all::<Vec<Value>>(leader, call, PEER_TIMEOUT).await.into_iter().chain([own])
-        {
-            let Some(refusals) = refusals else {
-                silent.push(node);
-                continue;
-            };
-            all.extend(refusals.into_iter().map(|mut one| {
-                one["node"] = node.into();
-                one
-            }));
+        let mut silent_nodes = Vec::new();
+        for (node, rejections) in others.into_iter().chain([own]) {
+            silent_nodes.extend(rejections.is_none().then_some(node));
+            all.extend(rejections.into_iter().flatten().map(|rejection| Rejection { node: Some(node), ..rejection }));
         }
-        all.sort_by(|a, b| b["at"].as_str().cmp(&a["at"].as_str()));
-        all.truncate(wanted.most);
-        (all, silent)
+        all.sort_by(|a, b| b.at.cmp(&a.at));
+        all.truncate(filter.most);
+        RejectionList { refusals: all, silent_nodes: Some(silent_nodes) }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_message_between_nodes_keeps_its_released_bytes() {
+        let released = concat!(
+            r#"[{"at":"2026-12-21T08:00:00Z","client":"10.0.0.1","id":"req_1","key":"app","key_id":"0a","#,
+            r#""limit_of":null,"message":"Slow down.","model":"m","reason":"rate_limit_exceeded","status":429}]"#
+        );
+        let rejections: Vec<Rejection> = serde_json::from_str(released).unwrap();
+        assert_eq!(serde_json::to_string(&rejections).unwrap(), released);
+    }
 }

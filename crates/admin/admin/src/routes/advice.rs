@@ -1,21 +1,21 @@
 //! `GET /api/v1/admin/advice`: evaluates the current limits with a replay, and uses further replays to estimate the
 //! effect of more capacity and higher tiers.
 
-use super::fields::Fields;
+use super::handler::{self, Input, Reply};
 use super::preview::comparison::{ReplayComparison, group_by_key};
 use super::preview::{DEFAULT_DAYS, assumption_notes, key_names, mismatch_notes};
 use super::{Admin, relative_time};
 use crate::doctor::findings::scope_argument;
-use crate::error::{AdminError, json};
-use crate::format::{self, join_list, limit_json, number, several, span};
+use crate::error::AdminError;
+use crate::format::{self, describe_limit, join_list, number, several, span};
 use crate::limits::tenant_cache::{Tenant, Tenants};
 use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
-use axum::extract::{Request, State};
-use axum::response::Response;
-use http::StatusCode;
+use admin_api::diagnostics::advice::{
+    Advice, AdviceQuery, LimitAdvice, QueueAdvice, QueueShare, Recommendation, RecommendationOutcome,
+};
+use axum::extract::State;
 use ledger::model::{Scope, ScopeKind};
 use replay::{KeyPriority, LimitEffects, LimitUse, Tally};
-use serde_json::{Value, json as value};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,109 +30,130 @@ const CANDIDATES_MAX: usize = 2;
 /// A limit counts as reached daily if it is reached on at least this many out of ten days with usage.
 const DAILY_THRESHOLD_TENTHS: u64 = 8;
 
-pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_query(request.uri())?;
-    let most = fields.unsigned("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = relative_time::read_range(&admin, &fields.time_range()?, Some(DEFAULT_DAYS))?;
-    fields.finish()?;
+pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>) -> handler::Outcome<Advice> {
+    let AdviceQuery { requests_max, time } = input.query()?;
+    let requests_max = requests_max.unwrap_or(u64::MAX);
+    let time = relative_time::read_range(&admin, &time, Some(DEFAULT_DAYS))?;
     let today = admin.replays.current_limits();
     let watched = [Scenario { is_watched: true, ..Scenario::default() }];
-    let mut outcome = admin.replays.run(&today, &watched, (time.clone(), most)).await?;
+    let mut outcome = admin.replays.run(&today, &watched, (time.clone(), requests_max)).await?;
     let bindings = outcome.replayed[0].bindings.take().unwrap_or_default();
     let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
     let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
-    let of_keys = keys
+    let by_key = keys
         .iter()
         .zip(&named)
         .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.today)));
-    let of_keys: BTreeMap<Scope, (&str, &Tally)> = of_keys.collect();
-    let [never, daily, sometimes] = classify_limits(&admin, &bindings).await;
-    let tries = candidate_changes(&admin, &today, &bindings, &of_keys).await?;
+    let by_key: BTreeMap<Scope, (&str, &Tally)> = by_key.collect();
+    let [never_binds, binds_daily, binds_sometimes] = classify_limits(&admin, &bindings).await;
+    let candidates = candidate_changes(&admin, &today, &bindings, &by_key).await?;
     let mut would_save = Vec::new();
-    if !tries.is_empty() {
-        let scenarios: Vec<Scenario> = tries.iter().map(|tried| tried.scenario.clone()).collect();
-        let again = admin.replays.run(&today, &scenarios, (time, most)).await?;
-        let replayed = tries.iter().zip(&again.replayed);
-        would_save.extend(
-            replayed
-                .map(|(tried, run)| tried.to_json([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])),
-        );
+    if !candidates.is_empty() {
+        let scenarios: Vec<Scenario> = candidates.iter().map(|candidate| candidate.scenario.clone()).collect();
+        let again = admin.replays.run(&today, &scenarios, (time, requests_max)).await?;
+        would_save.extend(candidates.iter().zip(&again.replayed).map(|(candidate, run)| {
+            candidate.recommendation([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])
+        }));
     }
     let notes: Vec<String> =
         mismatch_notes(&named).into_iter().chain(assumption_notes(&outcome, &today, &watched[0])).collect();
-    let shown = value!({
-        "from": rfc3339(outcome.time.start), "to": rfc3339(outcome.time.end), "notes": notes,
-        "requests": keys.iter().map(|(_, key)| key.happened.requests).sum::<u64>(), "binds_daily": daily, "binds_sometimes": sometimes,
-        "waits_behind": contention_rows(&bindings, &of_keys), "would_save": would_save, "never_binds": never,
-    });
-    Ok(json(StatusCode::OK, &shown))
+    Ok(Reply::ok(&Advice {
+        from: rfc3339(outcome.time.start),
+        to: rfc3339(outcome.time.end),
+        notes,
+        requests: keys.iter().map(|(_, key)| key.happened.requests).sum(),
+        binds_daily,
+        binds_sometimes,
+        never_binds,
+        waits_behind: contention_rows(&bindings, &by_key),
+        would_save,
+    }))
 }
 
 /// Returns three lists of limits: never reached, reached daily, and reached sometimes. The first list starts with the
 /// least used limit, and the other two start with the worst.
-async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<Value>; 3] {
+async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAdvice>; 3] {
     let mut lists: [Vec<&LimitUse>; 3] = Default::default();
-    for one in bindings.limits.iter().filter(|one| one.days_used > 0) {
-        let is_daily = one.days_bound * 10 >= one.days_used * DAILY_THRESHOLD_TENTHS;
-        lists[if one.days_bound == 0 {
+    for usage in bindings.limits.iter().filter(|usage| usage.days_used > 0) {
+        let is_daily = usage.days_bound * 10 >= usage.days_used * DAILY_THRESHOLD_TENTHS;
+        lists[if usage.days_bound == 0 {
             0
         } else if is_daily {
             1
         } else {
             2
         }]
-        .push(one);
+        .push(usage);
     }
     for list in &mut lists {
-        list.sort_by_key(|one| (Reverse((one.refused, one.wait_us)), one.peak_percent()));
+        list.sort_by_key(|usage| (Reverse((usage.refused, usage.wait_us)), usage.peak_percent()));
         list.truncate(LINES_MAX);
     }
-    let scopes: Vec<Scope> = lists.iter().flatten().filter_map(|one| one.limit.scope()).collect();
+    let scopes: Vec<Scope> = lists.iter().flatten().filter_map(|usage| usage.limit.scope()).collect();
     let names = admin.identity.names(&scopes).await;
-    let shown = |one: &LimitUse| {
-        let of = match (&one.limit.of, one.limit.scope()) {
+    let row = |usage: &LimitUse| {
+        let owner = match (&usage.limit.of, usage.limit.scope()) {
             (ReachedLimitOwner::Pool(label), _) => label.to_string(),
             (_, scope) => scope.map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default(),
         };
-        let which = format!("The limit of {} for {of}", format::limit(&one.limit));
-        let days = several(one.days_used, "day");
-        let refused = (one.refused > 0).then(|| format!("rejected {}", several(one.refused, "request")));
-        let waited = (one.waited > 0)
-            .then(|| format!("delayed {} by a total of {}", several(one.waited, "request"), span(one.wait_us)));
-        let sentence = match one.days_bound {
-            0 => format!("{which}: never reached. Peak usage was {}% over {days}.", one.peak_percent()),
+        let subject = format!("The limit of {} for {owner}", format::limit(&usage.limit));
+        let days = several(usage.days_used, "day");
+        let refused = (usage.refused > 0).then(|| format!("rejected {}", several(usage.refused, "request")));
+        let waited = (usage.waited > 0)
+            .then(|| format!("delayed {} by a total of {}", several(usage.waited, "request"), span(usage.wait_us)));
+        let sentence = match usage.days_bound {
+            0 => format!("{subject}: never reached. Peak usage was {}% over {days}.", usage.peak_percent()),
             bound => format!(
-                "{which}: reached on {bound} of {days}. It {}.",
+                "{subject}: reached on {bound} of {days}. It {}.",
                 join_list(&[refused, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
             ),
         };
-        value!({
-            "sentence": sentence, "limit": limit_json(&one.limit, &of), "days_used": one.days_used, "days_bound": one.days_bound,
-            "refused": one.refused, "waited": one.waited, "wait_total_ms": one.wait_us / 1_000, "peak_percent": one.peak_percent(),
-        })
+        LimitAdvice {
+            sentence,
+            limit: describe_limit(&usage.limit, &owner),
+            days_used: usage.days_used,
+            days_bound: usage.days_bound,
+            refused: usage.refused,
+            waited: usage.waited,
+            wait_total_ms: usage.wait_us / 1_000,
+            peak_percent: usage.peak_percent(),
+        }
     };
-    lists.map(|list| list.into_iter().map(shown).collect())
+    lists.map(|list| list.into_iter().map(row).collect())
 }
 
 /// Lists the keys that waited longest, each with the keys whose requests were served in the meantime.
-fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Value> {
+fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<QueueAdvice> {
     let mut ahead: BTreeMap<Scope, Vec<(u64, Scope)>> = BTreeMap::new();
     bindings.behind.iter().for_each(|((waiter, key), count)| ahead.entry(*waiter).or_default().push((*count, *key)));
-    let shown = waiters(keys).into_iter().take(LINES_MAX).filter_map(|(key, name, tally)| {
+    let rows = waiters(keys).into_iter().take(LINES_MAX).filter_map(|(key, name, tally)| {
         let mut others = ahead.remove(&key)?;
-        let all: u64 = others.iter().map(|(count, _)| count).sum();
+        let total: u64 = others.iter().map(|(count, _)| count).sum();
         others.sort_unstable_by_key(|other| Reverse(*other));
-        let others = others.iter().take(3).filter_map(|(count, other)| Some((keys.get(other)?.0, *other == key, count * 100 / all)));
-        let others: Vec<_> = others.filter(|(.., percent)| *percent > 0).collect();
-        let said = |(other, is_own, percent): &(&str, bool, u64)| format!("{} ({percent}%)", if *is_own { "its own requests" } else { other });
-        let whom = join_list(&others.iter().map(said).collect::<Vec<_>>(), 3);
-        let whom = if whom.is_empty() { "many other keys (each under 1%)".to_owned() } else { whom };
-        let sentence = format!("Key \"{name}\" spent a total of {} in the queue across {}. It waited behind {whom}.", span(tally.wait_us), several(tally.waited, "request"));
-        let others: Vec<Value> = others.iter().map(|(other, _, percent)| value!({ "key": other, "percent": percent })).collect();
-        Some(value!({ "sentence": sentence, "key": name, "waited": tally.waited, "wait_total_ms": tally.wait_us / 1_000, "behind": others }))
+        let shares = others.iter().take(3).filter_map(|(count, other)| {
+            Some((QueueShare { key: keys.get(other)?.0.to_owned(), percent: count * 100 / total }, *other == key))
+        });
+        let shares: Vec<_> = shares.filter(|(share, _)| share.percent > 0).collect();
+        let labels = shares.iter().map(|(share, is_own)| {
+            format!("{} ({}%)", if *is_own { "its own requests" } else { &share.key }, share.percent)
+        });
+        let labels = join_list(&labels.collect::<Vec<_>>(), 3);
+        let sentence = format!(
+            "Key \"{name}\" spent a total of {} in the queue across {}. It waited behind {}.",
+            span(tally.wait_us),
+            several(tally.waited, "request"),
+            if labels.is_empty() { "many other keys (each under 1%)" } else { &labels }
+        );
+        Some(QueueAdvice {
+            sentence,
+            key: name.to_owned(),
+            waited: tally.waited,
+            wait_total_ms: tally.wait_us / 1_000,
+            behind: shares.into_iter().map(|(share, _)| share).collect(),
+        })
     });
-    shown.collect()
+    rows.collect()
 }
 
 /// Returns the keys whose requests were queued, longest total wait first.
@@ -166,9 +187,9 @@ async fn candidate_changes(
     keys: &BTreeMap<Scope, (&str, &Tally)>,
 ) -> Result<Vec<CandidateChange>, AdminError> {
     let mut pools: BTreeMap<Arc<str>, u64> = BTreeMap::new();
-    for one in bindings.limits.iter().filter(|one| one.days_bound > 0) {
-        if let ReachedLimitOwner::Pool(label) = &one.limit.of {
-            *pools.entry(label.clone()).or_default() += one.refused + one.waited;
+    for usage in bindings.limits.iter().filter(|usage| usage.days_bound > 0) {
+        if let ReachedLimitOwner::Pool(label) = &usage.limit.of {
+            *pools.entry(label.clone()).or_default() += usage.refused + usage.waited;
         }
     }
     let mut pools: Vec<_> = pools.into_iter().collect();
@@ -184,7 +205,8 @@ async fn candidate_changes(
         let scenario = Scenario { scaled: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
         CandidateChange { what, scenario, pool: Some(label), key: None, command: None }
     });
-    let (mut tries, mut tenants): (Vec<CandidateChange>, _) = (more.collect(), Tenants::new(&admin.identity));
+    let mut candidates: Vec<CandidateChange> = more.collect();
+    let mut tenants = Tenants::new(&admin.identity);
     for (key, name, _) in waiters(keys).into_iter().filter(|_| today.has_priorities).take(CANDIDATES_MAX) {
         let Some(tenant) = tenants.get(key).await? else { continue };
         let higher = |now: KeyPriority| {
@@ -192,7 +214,7 @@ async fn candidate_changes(
         };
         let Some((now, tier)) = tenant.priority.and_then(higher) else { continue };
         let priority = Some(KeyPriority { own: tier.priority().0, tier, ..now });
-        tries.push(CandidateChange {
+        candidates.push(CandidateChange {
             what: format!("If you moved key \"{name}\" to the {} tier", tier.as_str()),
             scenario: Scenario {
                 tenants: [(key, Tenant { priority, ..Tenant::clone(&tenant) })].into(),
@@ -203,13 +225,13 @@ async fn candidate_changes(
             command: Some(format!("gateway key update {} --tier {}", shell_quote(name), tier.as_str())),
         });
     }
-    Ok(tries)
+    Ok(candidates)
 }
 
 impl CandidateChange {
     /// Describes the change's effect on the targeted requests and on all other requests, given the replays without and
     /// with the change.
-    fn to_json(&self, runs: [(&Outcome, &[Tally]); 2]) -> Value {
+    fn recommendation(&self, runs: [(&Outcome, &[Tally]); 2]) -> Recommendation {
         let [[own, others], [own_then, others_then]] = runs.map(|(outcome, tallies)| {
             let mut sums = [Tally::default(), Tally::default()];
             for (stream, tally) in outcome.recorded.streams.iter().zip(tallies) {
@@ -229,10 +251,20 @@ impl CandidateChange {
         if self.key.is_some() {
             sentence.push_str(&format!(" All other requests would {}.", instead(&others_then, &others)));
         }
-        let shown = |tally: &Tally| value!({ "refused": tally.refused, "wait_total_ms": tally.wait_us / 1_000, "cost_nano_usd": tally.cost_nano_usd });
-        value!({
-            "sentence": sentence, "model": self.pool.as_deref(), "key_id": self.key.map(hex::encode), "command": self.command,
-            "today": shown(&own), "changed": shown(&own_then), "others_today": shown(&others), "others_changed": shown(&others_then),
-        })
+        let outcome = |tally: &Tally| RecommendationOutcome {
+            refused: tally.refused,
+            wait_total_ms: tally.wait_us / 1_000,
+            cost_nano_usd: tally.cost_nano_usd,
+        };
+        Recommendation {
+            sentence,
+            model: self.pool.as_deref().map(str::to_owned),
+            key_id: self.key.map(hex::encode),
+            command: self.command.clone(),
+            today: outcome(&own),
+            changed: outcome(&own_then),
+            others_today: outcome(&others),
+            others_changed: outcome(&others_then),
+        }
     }
 }

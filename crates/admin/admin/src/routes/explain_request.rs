@@ -3,18 +3,21 @@
 //!
 //! Admins see all names, a team lead sees the names in the team, and other callers see nothing about anyone else.
 
-use super::fields::Fields;
+use super::handler::{Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
 use super::{Admin, relative_time};
 use crate::doctor::findings::scope_argument;
-use crate::error::{AdminError, json};
-use crate::format::{self, limit_json};
+use crate::error::AdminError;
+use crate::format::{self, describe_limit};
 use crate::reports::explain::{Competitors, Names, NearbyStats, RequestHistory, Share, summarize};
-use axum::extract::{Request, State};
-use axum::response::Response;
-use http::StatusCode;
+use admin_api::Patch;
+use admin_api::diagnostics::explanations::{
+    AttemptAmounts, AttemptExplanation, AttemptPrice, ExplainRequestQuery, LimitExplanation, LimitShare, NearbyTraffic,
+    RequestExplanation,
+};
+use admin_api::diagnostics::limit_description::LimitDescription;
+use axum::extract::State;
 use ledger::model::{Dimension, Scope, ScopeKind};
-use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use store::format::rfc3339;
 use store::identity::{KeyRef, ReportSize, parse_id};
@@ -50,50 +53,42 @@ impl Viewer {
 pub(super) async fn explain_any(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    explain_for(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), Fields::from_query(request.uri())?).await
+    input: Input<ExplainRequestQuery>,
+) -> Outcome<RequestExplanation> {
+    explain_for(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), input.query()?).await
 }
 
 pub(super) async fn explain_own(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, _) = request.into_parts();
+    input: Input<ExplainRequestQuery>,
+) -> Outcome<RequestExplanation> {
     let mut caller = who.caller.ok_or(AdminError::Unauthorized)?;
-    if let Some(name) = caller.end_user_source().and_then(|by| head.headers.get(by)) {
+    if let Some(name) = caller.end_user_source().and_then(|header| input.head.headers.get(header)) {
         let end_user = admin.identity.caller_for_end_user(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
         caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
     }
-    explain_for(&admin, Viewer::Caller(engine::decisions::caller_ids(&caller)), Fields::from_query(&head.uri)?).await
+    explain_for(&admin, Viewer::Caller(engine::decisions::caller_ids(&caller)), input.query()?).await
 }
 
-async fn explain_for(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Response, AdminError> {
-    let id = fields.text("id")?;
-    let key = fields.text("key")?;
-    let at = relative_time::read_instant(admin, fields.text("at")?.as_deref(), "at")?;
-    fields.finish()?;
-    let (story, around) = match id {
+async fn explain_for(admin: &Admin, viewer: Viewer, query: ExplainRequestQuery) -> Outcome<RequestExplanation> {
+    let ExplainRequestQuery { id, key, at } = query;
+    let at = relative_time::read_instant(admin, at.as_deref(), "at")?;
+    let (history, nearby) = match id {
         Some(_) if key.is_some() || at.is_some() => {
             return Err(AdminError::invalid("id", "Specify either a request ID, or a key and a time, but not both."));
         }
         Some(id) => (find_by_id(admin, viewer, &id).await?, None),
         None => {
-            let (story, around) = find_near(admin, viewer, key, at.unwrap_or_else(base::clock::wall_us)).await?;
-            (story, Some(around))
+            let (history, nearby) = find_near(admin, viewer, key, at.unwrap_or_else(base::clock::wall_us)).await?;
+            (history, Some(nearby))
         }
     };
-    let others = match story.limited_attempt() {
-        Some(held_up) => Competitors::find(&admin.identity, &admin.quotas.calendar, held_up).await?,
+    let others = match history.limited_attempt() {
+        Some(attempt) => Competitors::find(&admin.identity, &admin.quotas.calendar, attempt).await?,
         None => Competitors::default(),
     };
-    let mut shown = to_json(admin, viewer, &story, &others).await;
-    if let Some(NearbyStats { within_us, requests, refused, waited }) = around {
-        shown["around"] =
-            value!({ "within_s": within_us / 1_000_000, "requests": requests, "refused": refused, "waited": waited });
-    }
-    Ok(json(StatusCode::OK, &shown))
+    Ok(Reply::ok(&explanation(admin, viewer, &history, &others, nearby).await))
 }
 
 async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<RequestHistory, AdminError> {
@@ -110,15 +105,15 @@ async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Reques
         )
     })?;
     let found = RequestHistory::find_by_id(&admin.identity, id).await?;
-    if let Some(story) = found.filter(|story| viewer.can_view(story.tries[0].0.who)) {
-        return Ok(story);
+    if let Some(history) = found.filter(|history| viewer.can_view(history.tries[0].0.who)) {
+        return Ok(history);
     }
     let id = RequestId(id).to_string();
     if matches!(viewer, Viewer::Admin) {
-        let of = id.clone();
+        let request_id = id.clone();
         if !admin
             .identity
-            .report(ReportSize::Page, async move |database| Ok(request_attempts(&database, &of).await?))
+            .report(ReportSize::Page, async move |database| Ok(request_attempts(&database, &request_id).await?))
             .await?
             .is_empty()
         {
@@ -184,89 +179,144 @@ fn owner_phrase(viewer: Viewer) -> &'static str {
     }
 }
 
-fn not_found_error(admin: &Admin, said: &str) -> AdminError {
+fn not_found_error(admin: &Admin, problem: &str) -> AdminError {
     if let Err(not_yet) = admin.require_upgrade("request history") {
         return not_yet;
     }
     AdminError::Unknown(match admin.app.pools.served_config().served.usage.decisions_days {
-        0 => format!("{said}. Request history is turned off, because `usage.decisions_days` is 0."),
-        days => format!("{said}. Request history is kept for {}.", format::several(days, "day")),
+        0 => format!("{problem}. Request history is turned off, because `usage.decisions_days` is 0."),
+        days => format!("{problem}. Request history is kept for {}.", format::several(days, "day")),
     })
 }
 
-async fn to_json(admin: &Admin, viewer: Viewer, story: &RequestHistory, others: &Competitors) -> Value {
-    let (first, came) = &story.tries[0];
-    let held_up = story.limited_attempt();
-    let limit = held_up.and_then(|(head, _)| head.limit.as_deref());
+async fn explanation(
+    admin: &Admin,
+    viewer: Viewer,
+    history: &RequestHistory,
+    others: &Competitors,
+    nearby: Option<NearbyStats>,
+) -> RequestExplanation {
+    let (first, arrival) = &history.tries[0];
+    let limited_attempt = history.limited_attempt();
+    let limit = limited_attempt.and_then(|(head, _)| head.limit.as_deref());
     let is_caller = matches!(viewer, Viewer::Caller(_));
-    let listed = [&others.held_by, &others.went_first]
-        .map(|shares| shares.iter().filter(|share| !is_caller && viewer.can_view(share.who)).take(LINES_MAX));
-    let scopes = listed.iter().cloned().flatten().flat_map(|share| share.who.scopes());
-    let names = admin
-        .identity
-        .names(&scopes.chain(first.who.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect::<Vec<_>>())
-        .await;
-    let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
-    let key = name(ScopeKind::Key, first.who.key);
-    let zone = relative_time::zone(admin);
-    let key = key.or(first.who.key.map(|_| "(deleted)"));
-    let owner = limit.and_then(ReachedLimit::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
-    let mut shown = value!({
-        "id": RequestId(came.request).to_string(), "at": rfc3339(came.arrival_us()), "node": came.node,
-        "sentences": summarize(story, others, &Names { key, owner, zone: &zone }), "outcome": outcome(story.last()),
-        "key_id": first.who.key.map(hex::encode), "key": key, "user": name(ScopeKind::User, first.who.user),
-        "team": name(ScopeKind::Team, first.who.team), "model": first.terms.model.as_deref(), "wait_us": story.wait_us(),
-        "equal_refusals": Some(story.equal).filter(|equal| *equal > 0), "is_of_flood": story.is_of_flood,
-        "tries": story.tries.iter().map(attempt_json).collect::<Vec<_>>(),
+    let [held_by, went_first] = [&others.held_by, &others.went_first].map(|shares| {
+        shares.iter().filter(|share| !is_caller && viewer.can_view(share.who)).take(LINES_MAX).collect::<Vec<_>>()
     });
-    let Some((limit, (_, entry))) = limit.zip(held_up) else { return shown };
-    shown["limit"] = match (&limit.of, limit.scope()) {
-        (ReachedLimitOwner::Pool(_), _) if is_caller => {
-            value!({ "of": first.terms.model.as_deref(), "in_words": "the model was at capacity" })
-        }
-        (ReachedLimitOwner::Pool(label), _) => limit_json(limit, label),
-        (_, scope) => {
-            limit_json(limit, &scope.map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default())
-        }
+    let scopes = held_by.iter().chain(&went_first).flat_map(|share| share.who.scopes());
+    let scopes: Vec<Scope> = scopes.chain(first.who.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect();
+    let names = admin.identity.names(&scopes).await;
+    let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
+    let key = name(ScopeKind::Key, first.who.key).or(first.who.key.map(|_| "(deleted)"));
+    let owner = limit.and_then(ReachedLimit::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
+    let model = first.terms.model.as_deref().map(str::to_owned);
+    // The fields about other callers are omitted unless the request reached a limit and the viewer has a role.
+    let shared = limit.filter(|_| !is_caller);
+    let held_since = others.since_us.filter(|us| *us > 0).map(rfc3339);
+    let known_holders: u64 = others.held_by.iter().map(|share| share.requests).sum();
+    RequestExplanation {
+        id: RequestId(arrival.request).to_string(),
+        at: rfc3339(arrival.arrival_us()),
+        node: arrival.node,
+        sentences: summarize(history, others, &Names { key, owner, zone: &relative_time::zone(admin) }).into(),
+        outcome: outcome(history.last()).to_owned(),
+        key_id: first.who.key.map(hex::encode),
+        key: key.map(str::to_owned),
+        user: name(ScopeKind::User, first.who.user).map(str::to_owned),
+        team: name(ScopeKind::Team, first.who.team).map(str::to_owned),
+        model: model.clone(),
+        wait_us: history.wait_us(),
+        equal_refusals: Some(history.equal).filter(|equal| *equal > 0),
+        is_of_flood: history.is_of_flood,
+        tries: history.tries.iter().map(explain_attempt).collect(),
+        limit: limit.zip(limited_attempt).map(|(limit, (_, entry))| match limit.of {
+            ReachedLimitOwner::Pool(_) if is_caller => explain_hidden_limit(limit, entry, model),
+            _ => explain_limit(limit, entry, &names),
+        }),
+        held_by: shared.map(|limit| shares(&others.held_by, &held_by, limit.dimension(), &names)),
+        went_first: shared.map(|limit| shares(&others.went_first, &went_first, limit.dimension(), &names)),
+        held_since: shared.map_or(Patch::Keep, |_| held_since.map_or(Patch::Clear, Patch::Set)),
+        is_partial: shared.map(|_| others.is_partial),
+        // An attempt is recorded only when it completes, so attempts that are still running are unknown.
+        holders_unknown: shared
+            .filter(|limit| limit.dimension() == Dimension::Concurrent)
+            .map(|limit| limit.most.saturating_sub(known_holders)),
+        around: nearby.map(|NearbyStats { within_us, requests, refused, waited }| NearbyTraffic {
+            within_s: within_us / 1_000_000,
+            requests,
+            refused,
+            waited,
+        }),
+    }
+}
+
+fn explain_limit(limit: &ReachedLimit, entry: &Entry, names: &BTreeMap<Scope, String>) -> LimitExplanation {
+    let owner = match &limit.of {
+        ReachedLimitOwner::Pool(label) => label.to_string(),
+        _ => limit.scope().map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default(),
     };
-    if let (AttemptEnd::Refused(stood), Dimension::Quota(_)) = (entry.facts.end, limit.dimension()) {
-        (shown["limit"]["used"], shown["limit"]["held"]) = (stood.used.into(), stood.held.into());
+    let LimitDescription { of, counts, most, per_s, is_providers, in_words } = describe_limit(limit, &owner);
+    let (used, held) = quota_usage(limit, entry).unzip();
+    LimitExplanation {
+        of: Some(of),
+        in_words,
+        counts: Some(counts),
+        most: most.map_or(Patch::Clear, Patch::Set),
+        per_s: per_s.map_or(Patch::Clear, Patch::Set),
+        is_providers: Some(is_providers),
+        used,
+        held,
     }
-    if !is_caller {
-        let [held_by, went_first] = listed.map(Iterator::collect::<Vec<_>>);
-        shown["held_by"] = shares(&others.held_by, &held_by, limit.dimension(), &names);
-        shown["went_first"] = shares(&others.went_first, &went_first, limit.dimension(), &names);
-        (shown["held_since"], shown["is_partial"]) =
-            (others.since_us.filter(|us| *us > 0).map(rfc3339).into(), others.is_partial.into());
-        if limit.dimension() == Dimension::Concurrent {
-            // An attempt is recorded only when it completes, so attempts that are still running are unknown.
-            shown["holders_unknown"] =
-                limit.most.saturating_sub(others.held_by.iter().map(|share| share.requests).sum()).into();
-        }
+}
+
+/// Describes a model's limit to a caller, who may not see its size.
+fn explain_hidden_limit(limit: &ReachedLimit, entry: &Entry, model: Option<String>) -> LimitExplanation {
+    let (used, held) = quota_usage(limit, entry).unzip();
+    LimitExplanation {
+        of: model,
+        in_words: "the model was at capacity".to_owned(),
+        counts: None,
+        most: Patch::Keep,
+        per_s: Patch::Keep,
+        is_providers: None,
+        used,
+        held,
     }
-    shown
+}
+
+/// Returns the used and the reserved amount of the quota that rejected an attempt.
+fn quota_usage(limit: &ReachedLimit, entry: &Entry) -> Option<(u64, u64)> {
+    match (entry.facts.end, limit.dimension()) {
+        (AttemptEnd::Refused(details), Dimension::Quota(_)) => Some((details.used, details.held)),
+        _ => None,
+    }
 }
 
 /// Returns one row for each listed share, and a single unnamed row for all other shares.
-fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeMap<Scope, String>) -> Value {
+fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeMap<Scope, String>) -> Vec<LimitShare> {
     let add = |(requests, amount): (u64, u64), share: &Share| {
         (requests + share.requests, amount.saturating_add(share.amount))
     };
-    let whole = all.iter().fold((0, 0), add);
-    let of_listed = listed.iter().copied().fold((0, 0), add);
-    let rest =
-        Share { who: decisions::CallerIds::default(), requests: whole.0 - of_listed.0, amount: whole.1 - of_listed.1 };
-    let line = |share: &Share| {
-        let name = |kind, id: Option<[u8; 16]>| {
-            id.map(|id| names.get(&Scope { kind, id }).cloned().unwrap_or_else(|| hex::encode(id)))
-        };
-        value!({
-            "key": name(ScopeKind::Key, share.who.key), "user": name(ScopeKind::User, share.who.user), "team": name(ScopeKind::Team, share.who.team),
-            "requests": share.requests, "amount": share.amount, "in_words": format::amount(dimension, share.amount),
-            "percent": u64::try_from(u128::from(share.amount) * 100 / u128::from(whole.1.max(1))).unwrap_or(100),
-        })
+    let (total_requests, total_amount) = all.iter().fold((0, 0), add);
+    let (listed_requests, listed_amount) = listed.iter().copied().fold((0, 0), add);
+    let rest = Share {
+        who: decisions::CallerIds::default(),
+        requests: total_requests - listed_requests,
+        amount: total_amount - listed_amount,
     };
-    listed.iter().copied().chain(Some(&rest).filter(|rest| rest.requests > 0)).map(line).collect()
+    let name = |kind, id: Option<[u8; 16]>| {
+        id.map(|id| names.get(&Scope { kind, id }).cloned().unwrap_or_else(|| hex::encode(id)))
+    };
+    let row = |share: &Share| LimitShare {
+        key: name(ScopeKind::Key, share.who.key),
+        user: name(ScopeKind::User, share.who.user),
+        team: name(ScopeKind::Team, share.who.team),
+        requests: share.requests,
+        amount: share.amount,
+        in_words: format::amount(dimension, share.amount),
+        percent: u64::try_from(u128::from(share.amount) * 100 / u128::from(total_amount.max(1))).unwrap_or(100),
+    };
+    listed.iter().copied().chain(Some(&rest).filter(|rest| rest.requests > 0)).map(row).collect()
 }
 
 fn outcome((_, entry): &(Head, Entry)) -> &'static str {
@@ -280,27 +330,36 @@ fn outcome((_, entry): &(Head, Entry)) -> &'static str {
     }
 }
 
-fn attempt_json(one: &(Head, Entry)) -> Value {
-    let (Head { terms, refusal, .. }, Entry { facts, at_us, .. }) = one;
-    let amounts = |of: decisions::Amounts| value!({ "tokens": of.tokens, "quota_tokens": of.tokens.saturating_add(of.extra_tokens), "cost_nano_usd": of.cost_nano_usd });
-    let mut shown = value!({
-        "at": rfc3339(*at_us), "outcome": outcome(one), "model": terms.model.as_deref(), "pool": terms.pool.as_deref(), "target": terms.target.as_deref(),
-        "wait_us": facts.queued_us(), "queue_position": Some(facts.wait.position).filter(|position| *position > 0),
-        "price": terms.price.map(|[input, output]| value!({ "input_nano_usd_per_1k": input, "output_nano_usd_per_1k": output })),
-    });
-    if let Some(size) = facts.size {
-        (shown["priority"], shown["wait_ms_max"]) = (terms.priority.into(), terms.wait_ms_max.into());
-        (shown["counted_prompt_tokens"], shown["reserved"]) = (size.prompt_tokens.into(), amounts(size.reserved));
+fn explain_attempt(attempt: &(Head, Entry)) -> AttemptExplanation {
+    let (Head { terms, refusal, .. }, Entry { facts, at_us, .. }) = attempt;
+    let amounts = |amounts: decisions::Amounts| AttemptAmounts {
+        tokens: amounts.tokens,
+        quota_tokens: amounts.tokens.saturating_add(amounts.extra_tokens),
+        cost_nano_usd: amounts.cost_nano_usd,
+    };
+    let call = if let AttemptEnd::Called(call) = facts.end { Some(call) } else { None };
+    let error = refusal.as_deref();
+    AttemptExplanation {
+        at: rfc3339(*at_us),
+        outcome: outcome(attempt).to_owned(),
+        model: terms.model.as_deref().map(str::to_owned),
+        pool: terms.pool.as_deref().map(str::to_owned),
+        target: terms.target.as_deref().map(str::to_owned),
+        wait_us: facts.queued_us(),
+        queue_position: Some(facts.wait.position).filter(|position| *position > 0),
+        price: terms
+            .price
+            .map(|[input, output]| AttemptPrice { input_nano_usd_per_1k: input, output_nano_usd_per_1k: output }),
+        priority: facts.size.map(|_| terms.priority),
+        wait_ms_max: facts.size.map(|_| terms.wait_ms_max),
+        counted_prompt_tokens: facts.size.map(|size| size.prompt_tokens),
+        reserved: facts.size.map(|size| amounts(size.reserved)),
+        status: error.map(|error| error.status).or(call.map(|call| call.http_status)),
+        took_us: call.map(|call| call.took_us),
+        charged: call.map(|call| amounts(call.charged)),
+        prompt_tokens: call.map(|call| call.prompt_tokens),
+        completion_tokens: call.map(|call| call.completion_tokens),
+        reason: error.map(|error| error.reason.to_string()),
+        message: error.map(|error| error.sentence.to_string()),
     }
-    if let AttemptEnd::Called(call) = facts.end {
-        (shown["status"], shown["took_us"], shown["charged"]) =
-            (call.http_status.into(), call.took_us.into(), amounts(call.charged));
-        (shown["prompt_tokens"], shown["completion_tokens"]) =
-            (call.prompt_tokens.into(), call.completion_tokens.into());
-    }
-    if let Some(refusal) = refusal {
-        (shown["status"], shown["reason"], shown["message"]) =
-            (refusal.status.into(), (*refusal.reason).into(), (*refusal.sentence).into());
-    }
-    shown
 }

@@ -9,18 +9,19 @@ mod view;
 pub(super) use dry_run::test_text;
 
 use super::Admin;
-use super::fields::{Fields, PathName, version};
+use super::fields::{PathName, expected_version};
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::principal::AdminPrincipal;
-use crate::error::{AdminError, json};
+use crate::error::AdminError;
 use crate::settings::rule_documents::{BaseRules, RuleChange};
 use crate::targets::route_view;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use admin_api::guardrails::changes::{SetGuardrailRequest, UndoGuardrailChangeRequest, UpdateGuardrailSettingsRequest};
+use admin_api::guardrails::rules::GuardrailList;
+use axum::extract::State;
 use change::RuleFields;
 use firewall::rules::{Mode, RuleScope, RuleSet, UnreadablePolicy};
-use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
-use serde_json::{Value, json as value};
+use serde_json::{Value, json};
 use store::identity::{ExternalChange, KeyRef, OwnerRef};
 
 /// The maximum body size, which is enough for a word list of the maximum length.
@@ -31,9 +32,9 @@ const ROOT_ONLY_MESSAGE: &str = "Only a root_admin can configure an external gua
 /// The reserved name that refers to all rules.
 const ALL_RULES: &str = "all";
 
-pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
+pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<GuardrailList> {
     let state = admin.settings.rules.state().await;
-    Ok(json(StatusCode::OK, &view::rules_json(&admin, &state, |_| true).await))
+    Ok(Reply::ok(&view::list(&admin, &state, |_| true).await))
 }
 
 /// Updates the given fields of a rule. For the name `all`, sets the mode of every rule.
@@ -41,22 +42,20 @@ pub(super) async fn set(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_large_body(body, BODY_MAX).await?;
-    let version = version(&mut fields, &head.headers)?;
-    let scope = scope(&admin, fields.text("for")?).await?;
-    let unreadable = read_unreadable_policy(&mut fields, "unreadable")?;
-    let given = RuleFields::read(&mut fields, scope)?;
-    fields.finish()?;
+    mut input: BodyInput<SetGuardrailRequest>,
+) -> Outcome<GuardrailList> {
+    let SetGuardrailRequest { version, r#for, unreadable, rule } = input.large_body(BODY_MAX).await?;
+    let version = expected_version(version, &input.head.headers)?;
+    let scope = scope(&admin, r#for).await?;
+    let unreadable = parse_unreadable_policy("unreadable", unreadable.as_deref())?;
+    let given = RuleFields::parse(rule, scope)?;
     if given.has_service() {
         // Configuring an external service sends it all users' text, as well as secrets of the nodes.
         who.require_root(ROOT_ONLY_MESSAGE)?;
     }
     let mut detail = given.audit_detail();
     if let Some(unreadable) = unreadable {
-        detail["unreadable"] = value!(unreadable);
+        detail["unreadable"] = json!(unreadable);
     }
     let rule = name.clone();
     let edit = move |now: &BaseRules| {
@@ -78,7 +77,8 @@ pub(super) async fn remove(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(name): PathName,
-) -> Result<Response, AdminError> {
+    _: Input,
+) -> Outcome<GuardrailList> {
     let rule = name.clone();
     let edit = move |now: &BaseRules| {
         if rule == ALL_RULES {
@@ -89,41 +89,39 @@ pub(super) async fn remove(
         Ok(rules)
     };
     let change = RuleChange { edit: Box::new(edit), version: None, by: who.actor.to_string() };
-    commit_change(&admin, who, change, "firewall.remove", name, value!({})).await
+    commit_change(&admin, who, change, "firewall.remove", name, json!({})).await
 }
 
 /// Updates the settings that apply to all rules.
 pub(super) async fn settings(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_body(body).await?;
-    let version = version(&mut fields, &head.headers)?;
-    let unreadable = read_unreadable_policy(&mut fields, "unreadable")?;
-    let trusted = if fields.has("trusted_tools") { Some(fields.texts("trusted_tools")?) } else { None };
-    let mut detail = value!({ "unreadable": unreadable, "trusted_tools": trusted });
+    mut input: BodyInput<UpdateGuardrailSettingsRequest>,
+) -> Outcome<GuardrailList> {
+    let UpdateGuardrailSettingsRequest { version, unreadable, trusted_tools, coding_agent, no_coding_agent } =
+        input.body().await?;
+    let version = expected_version(version, &input.head.headers)?;
+    let unreadable = parse_unreadable_policy("unreadable", unreadable.as_deref())?;
+    let trusted = trusted_tools.into_value_or_empty();
+    let mut detail = json!({ "unreadable": unreadable, "trusted_tools": trusted });
     let mut agents = Vec::new();
-    for (field, is_agent) in [("coding_agent", true), ("no_coding_agent", false)] {
-        if let Some(text) = fields.text(field)? {
-            detail[field] = text.as_str().into();
-            // A deleted key or team is specified by the ID that the list shows.
-            let known = text.parse::<RuleScope>().ok().filter(|_| !is_agent);
-            agents.push((if let Some(of) = known { of } else { scope(&admin, Some(text)).await? }, is_agent));
-        }
+    for (field, text, is_agent) in [("coding_agent", coding_agent, true), ("no_coding_agent", no_coding_agent, false)] {
+        let Some(text) = text else { continue };
+        detail[field] = text.as_str().into();
+        // A deleted key or team is specified by the ID that the list shows.
+        let by_id = text.parse::<RuleScope>().ok().filter(|_| !is_agent);
+        agents.push((if let Some(scope) = by_id { scope } else { scope(&admin, Some(text)).await? }, is_agent));
     }
-    fields.finish()?;
     let edit = move |now: &BaseRules| {
         let mut rules = base_rules(now)?;
         rules.unreadable = unreadable.or(rules.unreadable);
         if let Some(trusted) = trusted {
             rules.trusted_tools = trusted.into_iter().collect();
         }
-        for (of, is_agent) in agents {
+        for (scope, is_agent) in agents {
             if is_agent {
-                rules.coding_agents.insert(of);
-            } else if !rules.coding_agents.remove(&of) {
+                rules.coding_agents.insert(scope);
+            } else if !rules.coding_agents.remove(&scope) {
                 let problem = "This key or team is not marked as a coding agent. Run `gateway guardrail list` to see \
                     which ones are.";
                 return Err(AdminError::invalid("no_coding_agent", problem));
@@ -139,12 +137,10 @@ pub(super) async fn settings(
 pub(super) async fn undo(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let mut fields = Fields::from_body(body).await?;
-    let version = version(&mut fields, &head.headers)?;
-    fields.finish()?;
+    mut input: BodyInput<UndoGuardrailChangeRequest>,
+) -> Outcome<GuardrailList> {
+    let UndoGuardrailChangeRequest { version } = input.body().await?;
+    let version = expected_version(version, &input.head.headers)?;
     let by_root = who.clone();
     let edit = move |now: &BaseRules| {
         let problem =
@@ -158,7 +154,7 @@ pub(super) async fn undo(
         Ok(before)
     };
     let change = RuleChange { edit: Box::new(edit), version, by: who.actor.to_string() };
-    commit_change(&admin, who, change, "firewall.undo", ALL_RULES.to_owned(), value!({})).await
+    commit_change(&admin, who, change, "firewall.undo", ALL_RULES.to_owned(), json!({})).await
 }
 
 /// Applies a change, writes the audit entry, and responds with the affected rules.
@@ -169,7 +165,7 @@ async fn commit_change(
     action: &str,
     name: String,
     mut detail: Value,
-) -> Result<Response, AdminError> {
+) -> Outcome<GuardrailList> {
     let state = admin.settings.rules.change(change).await?;
     detail["version"] = state.version.into();
     let note = ExternalChange {
@@ -180,8 +176,7 @@ async fn commit_change(
         detail,
     };
     admin.identity.record_audit(note).await;
-    let shown = view::rules_json(admin, &state, |rule| name == ALL_RULES || name == rule).await;
-    Ok(json(StatusCode::OK, &shown))
+    Ok(Reply::ok(&view::list(admin, &state, |rule| name == ALL_RULES || name == rule).await))
 }
 
 /// Returns the rules from which a change starts.
@@ -202,12 +197,12 @@ fn require_unreadable_policy(rules: RuleSet) -> Result<RuleSet, AdminError> {
     Ok(rules)
 }
 
-fn read_unreadable_policy(fields: &mut Fields, name: &str) -> Result<Option<UnreadablePolicy>, AdminError> {
-    match fields.text(name)?.as_deref() {
+fn parse_unreadable_policy(field: &str, text: Option<&str>) -> Result<Option<UnreadablePolicy>, AdminError> {
+    match text {
         None => Ok(None),
         Some("pass") => Ok(Some(UnreadablePolicy::Pass)),
         Some("refuse") => Ok(Some(UnreadablePolicy::Refuse)),
-        Some(_) => Err(AdminError::invalid(name, "must be `pass` or `refuse`")),
+        Some(_) => Err(AdminError::invalid(field, "must be `pass` or `refuse`")),
     }
 }
 
@@ -240,8 +235,8 @@ async fn scope(admin: &Admin, text: Option<String>) -> Result<RuleScope, AdminEr
 }
 
 /// Converts a rule's scope to the corresponding ledger scope, which is used to look up its name.
-fn tenant(of: &RuleScope) -> Option<Scope> {
-    match *of {
+fn tenant(scope: &RuleScope) -> Option<Scope> {
+    match *scope {
         RuleScope::Team(id) => Some(Scope { kind: ScopeKind::Team, id }),
         RuleScope::Key(id) => Some(Scope { kind: ScopeKind::Key, id }),
         RuleScope::Cluster | RuleScope::Model(_) => None,

@@ -3,22 +3,21 @@
 //!
 //! Recorded usage does not change, because providers bill those requests anyway.
 
-use super::fields::Fields;
+use super::handler::{BodyInput, Input, Outcome, Reply};
 use super::preview::key_names;
 use super::principal::AdminPrincipal;
 use super::{Admin, quotas, relative_time};
 use crate::doctor::findings::scope_argument;
-use crate::error::{AdminError, json};
+use crate::error::AdminError;
 use crate::format::{self, dimension_name, money, several};
 use crate::limits::quota_history::window_at;
 use crate::limits::tenant_cache::Tenants;
 use crate::reports::decision_reader::DecisionReader;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use admin_api::diagnostics::impact::{ImpactReport, ImpactSelection, KeyImpact, QuotaRefund};
+use axum::extract::State;
 use base::clock::wall_us;
-use http::StatusCode;
 use ledger::model::{CountedQuotas, QuotaKind, Scope, TenantLimits};
-use serde_json::{Value, json as value};
+use serde_json::json;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,7 +37,7 @@ const KEYS_MAX: usize = 500;
 /// The impact of a limit in a time range.
 #[derive(Default)]
 struct LimitImpact {
-    keys: BTreeMap<[u8; 16], KeyImpact>,
+    keys: BTreeMap<[u8; 16], KeyTotals>,
     /// The amount that each open quota was charged for the attempts that a refund covers.
     counted: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
     /// The number of attempts that an earlier refund covered.
@@ -46,7 +45,7 @@ struct LimitImpact {
 }
 
 #[derive(Clone, Copy, Default)]
-struct KeyImpact {
+struct KeyTotals {
     refused: u64,
     waited: u64,
     wait_us: u64,
@@ -55,71 +54,71 @@ struct KeyImpact {
     cost_nano_usd: u64,
 }
 
-pub(super) async fn show(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (asked, earlier) = read(&admin, Fields::from_query(request.uri())?).await?;
-    let damage = find(&admin, &asked, &earlier).await?;
-    Ok(json(StatusCode::OK, &to_json(&admin, &asked, &damage, false).await))
+pub(super) async fn show(State(admin): State<Admin>, input: Input<ImpactSelection>) -> Outcome<ImpactReport> {
+    let (refund, earlier) = read(&admin, input.query()?).await?;
+    let impact = find(&admin, &refund, &earlier).await?;
+    Ok(Reply::ok(&report(&admin, &refund, &impact, false).await))
 }
 
 pub(super) async fn refund(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let (asked, earlier) = read(&admin, Fields::from_body(request.into_body()).await?).await?;
+    mut input: BodyInput<ImpactSelection>,
+) -> Outcome<ImpactReport> {
+    let (refund, earlier) = read(&admin, input.body().await?).await?;
     // A later refund skips all attempts that have completed by now, so wait until this refund can see their records.
     tokio::time::sleep(admin.identity.allow_for_distance(RECORD_DELAY_MAX)).await;
-    let damage = find(&admin, &asked, &earlier).await?;
-    let back: Vec<_> =
-        refund_amounts(&admin, &damage).map(|(limits, kind, amount)| (limits, kind, -amount.cast_signed())).collect();
-    if back.len() > QUOTAS_MAX {
+    let impact = find(&admin, &refund, &earlier).await?;
+    let amounts: Vec<_> =
+        refund_amounts(&admin, &impact).map(|(limits, kind, amount)| (limits, kind, -amount.cast_signed())).collect();
+    if amounts.len() > QUOTAS_MAX {
         return Err(AdminError::invalid(
             "limit",
             format!("This refund affects more than {QUOTAS_MAX} quotas. Refund one team at a time."),
         ));
     }
-    let shown = to_json(&admin, &asked, &damage, true).await;
-    if back.is_empty() {
-        return Ok(json(StatusCode::OK, &shown));
+    let report = report(&admin, &refund, &impact, true).await;
+    if amounts.is_empty() {
+        return Ok(Reply::ok(&report));
     }
     // Spawn a task so that the refund continues if the client disconnects. It must not stop between the claim and the
     // ledger update.
-    let done = tokio::spawn(apply_refund(admin, who, asked, back)).await;
-    done.map_err(|_| AdminError::Internal)?.map(|()| json(StatusCode::OK, &shown))
+    let done = tokio::spawn(apply_refund(admin, who, refund, amounts)).await;
+    done.map_err(|_| AdminError::Internal)?.map(|()| Reply::ok(&report))
 }
 
 async fn apply_refund(
     admin: Admin,
     who: AdminPrincipal,
-    asked: Repair,
-    back: Vec<(TenantLimits, QuotaKind, i64)>,
+    refund: Repair,
+    amounts: Vec<(TenantLimits, QuotaKind, i64)>,
 ) -> Result<(), AdminError> {
     let identity = &admin.identity;
     let database = admin.identity.database();
-    if !identity.while_up(decisions::claim_repair(database, &asked)).await.map_err(StoreError::from)? {
+    if !identity.while_up(decisions::claim_repair(database, &refund)).await.map_err(StoreError::from)? {
         return Err(AdminError::Stale(
             "Another refund was made at the same time. Run `gateway impact` again to review the current figures."
                 .to_owned(),
         ));
     }
-    if let Err(error) = admin.quotas.adjust_all(&back, &who.actor.to_string()).await {
+    if let Err(error) = admin.quotas.adjust_all(&amounts, &who.actor.to_string()).await {
         if !matches!(error, AdminError::Indeterminate(_))
-            && let Err(cause) = identity.while_up(decisions::delete_repair(database, asked.number)).await
+            && let Err(cause) = identity.while_up(decisions::delete_repair(database, refund.number)).await
         {
             tracing::error!(%cause, "a failed refund is still recorded as complete; use `gateway quota adjust` to \
                 refund the usage manually");
         }
         return Err(error);
     }
-    let quotas = back.iter().map(|(limits, kind, delta)| value!({ "of": format_scope(limits.scope), "quota": dimension_name(kind.dimension()), "delta": delta }));
-    let detail = value!({ "from": rfc3339(asked.from_us), "to": rfc3339(asked.to_us), "key": asked.key.map(hex::encode), "quotas": quotas.collect::<Vec<_>>() });
+    let quotas = amounts.iter().map(|(limits, kind, delta)| json!({ "of": format_scope(limits.scope), "quota": dimension_name(kind.dimension()), "delta": delta }));
+    let detail = json!({ "from": rfc3339(refund.from_us), "to": rfc3339(refund.to_us), "key": refund.key.map(hex::encode), "quotas": quotas.collect::<Vec<_>>() });
     let action = "damage.repair".to_owned();
     identity
         .record_audit(ExternalChange {
             actor: who.actor,
             action,
             target_kind: "damage",
-            target_name: asked.subject,
+            target_name: refund.subject,
             detail,
         })
         .await;
@@ -127,11 +126,9 @@ async fn apply_refund(
 }
 
 /// Parses the request as the refund that it would cause. Also returns the earlier refunds that overlap its time range.
-async fn read(admin: &Admin, mut fields: Fields) -> Result<(Repair, Vec<Repair>), AdminError> {
-    let limit = fields.text("limit")?;
-    let key = fields.text("key")?;
-    let time = relative_time::read_range(admin, &fields.time_range()?, None)?;
-    fields.finish()?;
+async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<Repair>), AdminError> {
+    let ImpactSelection { limit, key, time } = selection;
+    let time = relative_time::read_range(admin, &time, None)?;
     let limit = limit.ok_or_else(|| {
         AdminError::invalid(
             "limit",
@@ -163,8 +160,8 @@ async fn read(admin: &Admin, mut fields: Fields) -> Result<(Repair, Vec<Repair>)
         admin.identity.while_up(decisions::repairs(admin.identity.database())).await.map_err(StoreError::from)?;
     let number = earlier.last().map_or(1, |last| last.number + 1);
     let Range { start: from_us, end: to_us } = time;
-    let asked = Repair { number, subject, key, from_us, to_us, ended_before_us: wall_us() };
-    Ok((asked, earlier.into_iter().filter(|one| one.from_us < to_us && one.to_us > from_us).collect()))
+    let refund = Repair { number, subject, key, from_us, to_us, ended_before_us: wall_us() };
+    Ok((refund, earlier.into_iter().filter(|one| one.from_us < to_us && one.to_us > from_us).collect()))
 }
 
 /// Returns whether the requests of a record head are subject to the limits of `subject`.
@@ -191,17 +188,17 @@ fn is_covered_by(repair: &Repair, head: &Head, entry: &Entry, call: &CallDetails
         && repair.key.is_none_or(|key| head.who.key == Some(key))
 }
 
-async fn find(admin: &Admin, asked: &Repair, earlier: &[Repair]) -> Result<LimitImpact, AdminError> {
-    let mut records = DecisionReader::open(&admin.identity, asked.from_us..asked.to_us).await?;
-    let mut damage = LimitImpact::default();
+async fn find(admin: &Admin, refund: &Repair, earlier: &[Repair]) -> Result<LimitImpact, AdminError> {
+    let mut records = DecisionReader::open(&admin.identity, refund.from_us..refund.to_us).await?;
+    let mut impact = LimitImpact::default();
     let mut tenants = Tenants::new(&admin.identity);
     while let Some(slots) = records.next().await? {
         for slot in &slots {
-            damage.add(admin, slot, (asked, earlier), &mut tenants).await?;
+            impact.add(admin, slot, (refund, earlier), &mut tenants).await?;
             tokio::task::yield_now().await;
         }
     }
-    Ok(damage)
+    Ok(impact)
 }
 
 impl LimitImpact {
@@ -209,15 +206,15 @@ impl LimitImpact {
         &mut self,
         admin: &Admin,
         slot: &Slot,
-        (asked, earlier): (&Repair, &[Repair]),
+        (refund, earlier): (&Repair, &[Repair]),
         tenants: &mut Tenants,
     ) -> Result<(), AdminError> {
-        let under = |head: &Head| is_subject_to(&asked.subject, head).then(|| has_hit_limit(&asked.subject, head));
+        let under = |head: &Head| is_subject_to(&refund.subject, head).then(|| has_hit_limit(&refund.subject, head));
         let heads: Vec<Option<bool>> = slot.heads.iter().map(under).collect();
         // Group the attempts by minute, because quota windows start on a whole minute.
         let mut calls: BTreeMap<(usize, u64), Vec<(u64, CallDetails)>> = BTreeMap::new();
         for (head, entry) in
-            slot.decisions().filter(|(_, entry)| (asked.from_us..asked.to_us).contains(&entry.arrival_us()))
+            slot.decisions().filter(|(_, entry)| (refund.from_us..refund.to_us).contains(&entry.arrival_us()))
         {
             let (Some(has_met), Some(key)) = (heads[entry.head], head.who.key) else { continue };
             match entry.facts.end {
@@ -225,19 +222,19 @@ impl LimitImpact {
                     self.keys.entry(key).or_default().refused += entry.facts.count()
                 }
                 AttemptEnd::Called(call) => {
-                    let of_key = self.keys.entry(key).or_default();
+                    let totals = self.keys.entry(key).or_default();
                     let charged = call.charged;
-                    (of_key.waited, of_key.wait_us) =
-                        (of_key.waited + u64::from(has_met), of_key.wait_us + u64::from(has_met) * entry.facts.wait.us);
-                    of_key.calls += 1;
-                    of_key.tokens = of_key.tokens.saturating_add(charged.tokens).saturating_add(charged.extra_tokens);
-                    of_key.cost_nano_usd = of_key.cost_nano_usd.saturating_add(charged.cost_nano_usd);
+                    (totals.waited, totals.wait_us) =
+                        (totals.waited + u64::from(has_met), totals.wait_us + u64::from(has_met) * entry.facts.wait.us);
+                    totals.calls += 1;
+                    totals.tokens = totals.tokens.saturating_add(charged.tokens).saturating_add(charged.extra_tokens);
+                    totals.cost_nano_usd = totals.cost_nano_usd.saturating_add(charged.cost_nano_usd);
                     if earlier
                         .iter()
                         .any(|one| is_covered_by(one, head, entry, &call) && is_subject_to(&one.subject, head))
                     {
                         self.repaired += 1;
-                    } else if call.quotas != 0 && is_covered_by(asked, head, entry, &call) {
+                    } else if call.quotas != 0 && is_covered_by(refund, head, entry, &call) {
                         calls
                             .entry((entry.head, entry.decided_us() / MINUTE_US))
                             .or_default()
@@ -289,18 +286,18 @@ impl LimitImpact {
 /// Returns the amount to refund to each quota, which never exceeds the quota's usage.
 fn refund_amounts<'a>(
     admin: &'a Admin,
-    damage: &'a LimitImpact,
+    impact: &'a LimitImpact,
 ) -> impl Iterator<Item = (TenantLimits, QuotaKind, u64)> + 'a {
-    damage.counted.iter().filter_map(|(&(scope, kind), &(limits, counted))| {
+    impact.counted.iter().filter_map(|(&(scope, kind), &(limits, counted))| {
         let used = admin.quotas.usage(scope).into_iter().find(|quota| quota.kind == kind)?.used;
         Some((limits, kind, counted.min(used).min(i64::MAX as u64))).filter(|(.., amount)| *amount > 0)
     })
 }
 
-async fn to_json(admin: &Admin, asked: &Repair, damage: &LimitImpact, is_repaired: bool) -> Value {
-    let mut keys: Vec<_> = damage.keys.iter().collect();
+async fn report(admin: &Admin, refund: &Repair, impact: &LimitImpact, is_repaired: bool) -> ImpactReport {
+    let mut keys: Vec<_> = impact.keys.iter().collect();
     keys.sort_by_key(|(_, key)| Reverse((key.cost_nano_usd, key.tokens, key.refused)));
-    let sum = |of: fn(&KeyImpact) -> u64| keys.iter().map(|(_, key)| of(key)).fold(0, u64::saturating_add);
+    let sum = |field: fn(&KeyTotals) -> u64| keys.iter().map(|(_, key)| field(key)).fold(0, u64::saturating_add);
     let refused_keys = keys.iter().filter(|(_, key)| key.refused > 0).count() as u64;
     let mut summary = format!(
         "This limit rejected {} from {}. Charges under this limit: {}, {} and {}.",
@@ -310,27 +307,40 @@ async fn to_json(admin: &Admin, asked: &Repair, damage: &LimitImpact, is_repaire
         several(sum(|key| key.tokens), "token"),
         money(sum(|key| key.cost_nano_usd))
     );
-    if damage.repaired > 0 {
-        summary.push_str(&format!(" Already refunded: {}.", several(damage.repaired, "request")));
+    if impact.repaired > 0 {
+        summary.push_str(&format!(" Already refunded: {}.", several(impact.repaired, "request")));
     }
     let names = key_names(admin, keys.iter().take(KEYS_MAX).map(|(id, _)| **id)).await;
-    let lines = keys.iter().zip(names).map(|((id, key), name)| {
-        value!({
-            "key_id": hex::encode(id), "key": name, "refused": key.refused, "waited": key.waited, "wait_total_ms": key.wait_us / 1_000,
-            "calls": key.calls, "tokens": key.tokens, "cost_nano_usd": key.cost_nano_usd,
-        })
+    let rows = keys.iter().zip(names).map(|((id, totals), name)| KeyImpact {
+        key_id: hex::encode(id),
+        key: name,
+        refused: totals.refused,
+        waited: totals.waited,
+        wait_total_ms: totals.wait_us / 1_000,
+        calls: totals.calls,
+        tokens: totals.tokens,
+        cost_nano_usd: totals.cost_nano_usd,
     });
-    let back: Vec<_> = refund_amounts(admin, damage).collect();
-    let names = admin.identity.names(&back.iter().map(|(limits, ..)| limits.scope).collect::<Vec<_>>()).await;
-    let quotas = back.iter().map(|(limits, kind, amount)| {
-        let of = scope_argument(limits.scope, names.get(&limits.scope));
+    let amounts: Vec<_> = refund_amounts(admin, impact).collect();
+    let names = admin.identity.names(&amounts.iter().map(|(limits, ..)| limits.scope).collect::<Vec<_>>()).await;
+    let quotas = amounts.iter().map(|(limits, kind, amount)| {
+        let owner = scope_argument(limits.scope, names.get(&limits.scope));
         let dimension = kind.dimension();
         let limit = decisions::ReachedLimit::for_tenant(limits, dimension);
-        value!({ "limit": format::limit_json(&limit, &of), "amount": amount, "in_words": format::amount(dimension, *amount) })
+        QuotaRefund {
+            limit: format::describe_limit(&limit, &owner),
+            amount: *amount,
+            in_words: format::amount(dimension, *amount),
+        }
     });
-    value!({
-        "from": rfc3339(asked.from_us), "to": rfc3339(asked.to_us), "summary": summary, "keys": lines.collect::<Vec<_>>(),
-        "more_keys": keys.len().saturating_sub(KEYS_MAX), "calls_given_back_before": damage.repaired,
-        "gives_back": quotas.collect::<Vec<_>>(), "is_repaired": is_repaired,
-    })
+    ImpactReport {
+        from: rfc3339(refund.from_us),
+        to: rfc3339(refund.to_us),
+        summary,
+        keys: rows.collect(),
+        more_keys: keys.len().saturating_sub(KEYS_MAX) as u64,
+        calls_given_back_before: impact.repaired,
+        gives_back: quotas.collect(),
+        is_repaired,
+    }
 }

@@ -6,20 +6,18 @@
 mod changes;
 pub(super) mod comparison;
 
-use super::fields::Fields;
+use super::handler::{self, BodyInput, Reply};
 use super::principal::AdminPrincipal;
 use super::{Admin, relative_time};
-use crate::error::{AdminError, json};
+use crate::error::AdminError;
 use crate::format::{join_list, several};
 use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use admin_api::diagnostics::preview::{KeyPreview, Preview, PreviewChange, PreviewRequest};
+use axum::extract::State;
 use changes::Changes;
 use comparison::{ReplayComparison, group_by_key, summary};
-use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use replay::{EstimateBias, Stream};
-use serde_json::{Value, json as value};
 use std::collections::{BTreeMap, BTreeSet};
 use store::format::rfc3339;
 
@@ -32,14 +30,12 @@ const KEYS_MAX: usize = 500;
 pub(super) async fn preview(
     State(admin): State<Admin>,
     who: AdminPrincipal,
-    request: Request,
-) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_body(request.into_body()).await?;
-    let asked = fields.objects("changes")?;
-    let most = fields.unsigned("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = relative_time::read_range(&admin, &fields.time_range()?, Some(DEFAULT_DAYS))?;
-    fields.finish()?;
-    if !(1..=CHANGES_MAX).contains(&asked.len()) {
+    mut input: BodyInput<PreviewRequest>,
+) -> handler::Outcome<Preview> {
+    let PreviewRequest { changes: requested, requests_max, time } = input.body().await?;
+    let requests_max = requests_max.unwrap_or(u64::MAX);
+    let time = relative_time::read_range(&admin, &time, Some(DEFAULT_DAYS))?;
+    if !(1..=CHANGES_MAX).contains(&requested.len()) {
         return Err(AdminError::invalid(
             "changes",
             format!(
@@ -51,23 +47,18 @@ pub(super) async fn preview(
     let team = who.team()?;
     let mut changes =
         Changes { admin: &admin, who: &who, today: &today, scenario: Scenario::default(), left_out: Vec::new() };
-    for mut change in asked {
-        let mut text = |field| change.text(field)?.ok_or_else(|| AdminError::invalid(field, "is required"));
-        let method = text("method")?;
-        let path = text("path")?;
-        let body = change.table("body")?.unwrap_or_default();
-        change.finish()?;
-        changes.add(&method, &path, body).await?;
+    for PreviewChange { method, path, body } in requested {
+        changes.add(&method, &path, body.unwrap_or_default()).await?;
     }
     let scenarios = [Scenario::default(), changes.scenario];
     let left_out = changes.left_out;
-    let outcome = admin.replays.run(&today, &scenarios, (time.clone(), most)).await?;
+    let outcome = admin.replays.run(&today, &scenarios, (time.clone(), requests_max)).await?;
     let mut keys = compare_runs(&outcome, team);
     // A replay that runs in steps takes too long to repeat.
     if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.depends_on_estimates()) {
         let extremes =
             [EstimateBias::Shorter, EstimateBias::Longer].map(|guesses| Scenario { guesses, ..scenarios[1].clone() });
-        let again = admin.replays.run(&today, &extremes, (time, most)).await?;
+        let again = admin.replays.run(&today, &extremes, (time, requests_max)).await?;
         let mut again: BTreeMap<_, _> = compare_runs(&again, team).into_iter().collect();
         for (id, key) in &mut keys {
             key.at_extremes = again.remove(id).map(|both| [both.today, both.changed]);
@@ -76,38 +67,50 @@ pub(super) async fn preview(
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
     let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
     let all = ReplayComparison::sum(keys.iter().map(|(_, key)| key));
-    let lines = keys.iter().zip(&named).take(KEYS_MAX).map(|((id, key), (name, _))| {
-        let mut shown = key.to_json();
-        (shown["key_id"], shown["key"]) = (hex::encode(id).into(), name.as_str().into());
-        shown
+    let rows = keys.iter().zip(&named).take(KEYS_MAX).map(|((id, key), (name, _))| KeyPreview {
+        key_id: hex::encode(id),
+        key: name.clone(),
+        comparison: key.view(),
     });
     let is_touched =
         |stream: &Stream| (team.is_none() || stream.who.team == team) && affects_stream(&scenarios[1], stream);
     let streams = outcome.recorded.streams.iter().zip(&outcome.recorded.tallies);
     let touched: u64 = streams.filter(|(stream, _)| is_touched(stream)).map(|(_, tally)| tally.requests).sum();
-    let mut notes = mismatch_notes(&named);
-    if !left_out.is_empty() {
+    let mut notes = uncertainty_notes(&named, &left_out);
+    notes.extend(team.is_none().then(|| assumption_notes(&outcome, &today, &scenarios[1])).into_iter().flatten());
+    Ok(Reply::ok(&Preview {
+        from: rfc3339(outcome.time.start),
+        to: rfc3339(outcome.time.end),
+        summary: summary(&all, &named),
+        notes,
+        is_confirmed: named.iter().all(|(_, key)| key.is_confirmed()),
+        is_close: named.iter().all(|(_, key)| key.is_precise()),
+        requests_touched: touched,
+        all: all.view(),
+        keys: rows.collect(),
+        more_keys: keys.len().saturating_sub(KEYS_MAX) as u64,
+    }))
+}
+
+/// Returns notes about unreliable results, ignored fields and approximate results.
+fn uncertainty_notes(keys: &[(String, &ReplayComparison)], ignored_fields: &[String]) -> Vec<String> {
+    let mut notes = mismatch_notes(keys);
+    if !ignored_fields.is_empty() {
         notes.push(format!(
             "The preview ignores changes to {}, because it cannot simulate them.",
-            join_list(&left_out, 10)
+            join_list(ignored_fields, 10)
         ));
     }
-    let open: Vec<String> = named.iter().filter(|(_, key)| !key.is_precise()).map(|(name, _)| name.clone()).collect();
-    if !open.is_empty() {
+    let approximate: Vec<String> =
+        keys.iter().filter(|(_, key)| !key.is_precise()).map(|(name, _)| name.clone()).collect();
+    if !approximate.is_empty() {
         notes.push(format!(
             "The results for {} are approximate. They depend heavily on estimated response sizes, on exact timing, or \
              on a few requests with long waits.",
-            join_list(&open, 5)
+            join_list(&approximate, 5)
         ));
     }
-    notes.extend(team.is_none().then(|| assumption_notes(&outcome, &today, &scenarios[1])).into_iter().flatten());
-    let shown = value!({
-        "from": rfc3339(outcome.time.start), "to": rfc3339(outcome.time.end), "summary": summary(&all, &named), "notes": notes,
-        "is_confirmed": named.iter().all(|(_, key)| key.is_confirmed()), "is_close": open.is_empty(),
-        "requests_touched": touched, "all": all.to_json(),
-        "keys": lines.collect::<Vec<Value>>(), "more_keys": keys.len().saturating_sub(KEYS_MAX),
-    });
-    Ok(json(StatusCode::OK, &shown))
+    notes
 }
 
 fn compare_runs(outcome: &Outcome, team: Option<[u8; 16]>) -> Vec<([u8; 16], ReplayComparison)> {
@@ -147,7 +150,7 @@ pub(super) fn mismatch_notes(keys: &[(String, &ReplayComparison)]) -> Vec<String
 pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenario: &Scenario) -> Vec<String> {
     let recorded = &outcome.recorded;
     let mut notes = Vec::new();
-    for (count, said) in [
+    for (count, template) in [
         (
             recorded.guessed,
             "For {} that got no response, the response size is estimated from other requests with the same key and \
@@ -165,16 +168,16 @@ pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenari
         ),
         (recorded.unpriced, "Costs exclude {} to models that had no price."),
     ] {
-        notes.extend((count > 0).then(|| said.replace("{}", &several(count, "request"))));
+        notes.extend((count > 0).then(|| template.replace("{}", &several(count, "request"))));
     }
     let pools: BTreeSet<&str> = recorded.streams.iter().map(|stream| &*stream.pool).collect();
-    let of_replicas: Vec<String> =
+    let with_replicas: Vec<String> =
         pools.iter().filter(|pool| today.with_replicas.contains(**pool)).map(|pool| (*pool).to_owned()).collect();
-    if !of_replicas.is_empty() {
+    if !with_replicas.is_empty() {
         notes.push(format!(
             "The preview assumes that the replicas of {} always have free capacity, so it does not include time spent \
              waiting for a replica.",
-            join_list(&of_replicas, 5)
+            join_list(&with_replicas, 5)
         ));
     }
     let summed: Vec<String> =

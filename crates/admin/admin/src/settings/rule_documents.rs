@@ -3,6 +3,7 @@
 
 use crate::error::{AdminError, require_release};
 use crate::settings::documents::{CurrentDocument, DocumentRef, Documents, Kind, NextDocument, NodeSyncStatus};
+use admin_api::guardrails::rules::GuardrailNode;
 use engine::App;
 use engine::screening::RulesDocument;
 use firewall::rules::{BadRule, RuleSet};
@@ -10,7 +11,6 @@ use ledger::entry::Op;
 use ledger::model::FirewallRules;
 use ledger::state::State;
 use raft::{Leader, Versions};
-use serde::Serialize;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -46,27 +46,15 @@ impl fmt::Debug for RuleChange {
     }
 }
 
-/// The status of the guardrail rules on one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct FirewallNode {
-    /// The node's ID.
-    pub id: u64,
-    /// Whether the node has applied the rules.
-    pub has_rules: bool,
-    /// The reason why the node has not applied the rules.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
-}
-
 /// A snapshot of the guardrail rules.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FirewallState {
     /// The version, which each change increments by one.
     pub version: u64,
     /// This node's copy of the rules.
     pub rules: RuleSet,
     /// The status of every cluster member; empty if there have never been any rules.
-    pub nodes: Vec<FirewallNode>,
+    pub nodes: Vec<GuardrailNode>,
 }
 
 /// The component that applies the guardrail rules on this node.
@@ -144,7 +132,7 @@ impl RuleDocuments {
     pub(crate) async fn state(&self) -> FirewallState {
         let (named, nodes) = self.0.sync_status().await;
         let rules = self.0.kind().0.firewall.active_rules().document.as_ref().map(|document| document.rules.clone());
-        let node = |NodeSyncStatus { id, has_it, why, .. }| FirewallNode { id, has_rules: has_it, why };
+        let node = |NodeSyncStatus { id, has_it, why, .. }| GuardrailNode { id, has_rules: has_it, why };
         FirewallState {
             version: named.number,
             rules: rules.unwrap_or_default(),

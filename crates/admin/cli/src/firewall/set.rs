@@ -3,11 +3,12 @@
 //! Of two concurrent changes, one is applied first. The other is retried if its rule has not been modified.
 
 use super::super::Context;
-use super::super::client::Call;
 use super::super::failure::Failure;
 use super::{Scope, display, word_list};
+use admin_api::guardrails::changes::{self, GuardrailServiceUpdate, GuardrailUpdate, SetGuardrailRequest};
+use admin_api::guardrails::rules::{self, GuardrailList};
+use admin_api::{Patch, Response};
 use clap::Args;
-use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
 /// The name that stands for all rules.
@@ -111,81 +112,100 @@ pub(in super::super) struct SetArgs {
 }
 
 impl SetArgs {
-    fn body(&self, words: Option<Vec<String>>) -> Value {
-        let some = |texts: &[String]| (!texts.is_empty()).then(|| texts.to_vec());
-        let deadline_ms = self.deadline.and_then(|deadline| u64::try_from(deadline.as_millis()).ok());
-        let body = json!({
-            "for": self.scope.text(), "mode": self.mode.as_deref().filter(|mode| *mode != "inherit"), "words": words,
-            "pattern": self.pattern, "longest": self.longest, "guardrail": self.guardrail, "presidio": self.presidio,
-            "entities": some(&self.entities), "language": self.language, "score_percent_min": self.score,
-            "service_key": self.service_key, "deadline_ms": deadline_ms, "send_identity": self.send_identity,
-            "near": some(&self.near), "allow": some(&self.allow), "looks_at": self.looks_at,
-            "unreadable": self.unreadable, "names": self.names, "prompt_shields": self.prompt_shields,
-            "bedrock_guardrail": self.bedrock_guardrail, "openai_moderation": self.openai_moderation,
-            "guardrail_version": self.guardrail_version, "service_url": self.service_url,
-            "new_characters_max": self.new_characters, "beyond": self.beyond,
-        });
-        let Value::Object(body) = body else { return body };
-        let mut body: Map<String, Value> = body.into_iter().filter(|(_, value)| !value.is_null()).collect();
-        if self.mode.as_deref() == Some("inherit") {
-            body.insert("mode".to_owned(), Value::Null);
-        }
-        body.into()
+    fn into_request(self, words: Option<Vec<String>>) -> SetGuardrailRequest {
+        let list = |texts: Vec<String>| if texts.is_empty() { Patch::Keep } else { Patch::Set(texts) };
+        let service = GuardrailServiceUpdate {
+            guardrail: self.guardrail,
+            presidio: self.presidio,
+            names: self.names,
+            prompt_shields: self.prompt_shields,
+            bedrock_guardrail: self.bedrock_guardrail,
+            openai_moderation: self.openai_moderation,
+            service_url: self.service_url,
+            service_key: self.service_key,
+            deadline_ms: self.deadline.and_then(|deadline| u64::try_from(deadline.as_millis()).ok()),
+            send_identity: Patch::set_if_some(self.send_identity),
+            language: self.language,
+            entities: list(self.entities),
+            score_percent_min: self.score,
+            new_characters_max: self.new_characters,
+            beyond: self.beyond,
+            guardrail_version: self.guardrail_version,
+        };
+        let rule = GuardrailUpdate {
+            mode: if self.mode.as_deref() == Some("inherit") { Patch::Clear } else { Patch::set_if_some(self.mode) },
+            pattern: self.pattern,
+            longest: self.longest,
+            words: Patch::set_if_some(words),
+            near: list(self.near),
+            allow: list(self.allow),
+            looks_at: self.looks_at,
+            service,
+        };
+        SetGuardrailRequest { version: None, r#for: self.scope.text(), unreadable: self.unreadable, rule }
     }
 }
 
 pub(super) async fn run(context: &Context, args: SetArgs) -> Result<(), Failure> {
     let list = args.words.as_deref().map(word_list::read).transpose()?;
     let head = list.as_ref().and_then(|list| list.head.clone());
-    let body = args.body(list.map(|list| list.words));
-    let set = set(context, &args.rule, body).await?;
-    context.output.show(&set, |set| {
+    let rule = args.rule.clone();
+    let updated = set(context, &rule, args.into_request(list.map(|list| list.words))).await?;
+    context.output.show(&updated, |updated| {
         let head =
             head.map(|head| format!("Skipped the first line, \"{head}\", because it looks like a column header.\n"));
-        head.unwrap_or_default() + &display::render_update(&args.rule, set)
+        head.unwrap_or_default() + &display::render_update(&rule, updated)
     })
 }
 
-async fn set(context: &Context, rule: &str, mut body: Value) -> Result<Value, Failure> {
-    let rules = || context.client.json::<Value>(Call::get(&["firewall"]));
-    let mut before = rules().await?;
+async fn set(context: &Context, rule: &str, mut body: SetGuardrailRequest) -> Result<Response<GuardrailList>, Failure> {
+    let list = || context.client.call(rules::LIST.request());
+    let mut before = list().await?;
     for _ in 1..ATTEMPTS_MAX {
-        body["version"] = before["version"].clone();
-        match context.client.json(Call::put(&["firewall", "rules", rule], &body)).await {
-            Err(Failure::Conflict(said)) => {
-                let now = rules().await?;
-                if now["version"] == before["version"] {
-                    return Err(Failure::Conflict(said));
+        body.version = Some(before.version);
+        match context.client.call(changes::SET.with_body(&body).at(rule)).await {
+            Err(Failure::Conflict(message)) => {
+                let now = list().await?;
+                if now.version == before.version {
+                    return Err(Failure::Conflict(message));
                 }
                 if !is_unchanged(rule, &before, &now) {
-                    let said = format!(
+                    return Err(Failure::Conflict(format!(
                         "Someone else just changed rule \"{rule}\". Review it with `gateway guardrail list`, then \
                          try again."
-                    );
-                    return Err(Failure::Conflict(said));
+                    )));
                 }
                 before = now;
             }
-            answer => return answer,
+            result => return result,
         }
     }
-    body["version"] = Value::Null;
-    context.client.json(Call::put(&["firewall", "rules", rule], &body)).await
+    body.version = None;
+    context.client.call(changes::SET.with_body(&body).at(rule)).await
 }
 
 /// Returns whether a rule is unchanged since the change to it was prepared.
-fn is_unchanged(rule: &str, before: &Value, now: &Value) -> bool {
-    let of = |rules: &Value| rules["rules"].as_array()?.iter().find(|one| one["name"] == rule).cloned();
-    rule == ALL_RULES || of(before) == of(now)
+fn is_unchanged(name: &str, before: &GuardrailList, now: &GuardrailList) -> bool {
+    let [before, now] = [before, now].map(|list| list.rules.iter().find(|rule| rule.name == name));
+    name == ALL_RULES || before == now
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use admin_api::guardrails::rules::{Guardrail, GuardrailMode};
 
     #[test]
     fn a_change_applies_while_its_rule_is_unmodified() {
-        let rules = |email: &str, card: &str| json!({ "rules": [{ "name": "email", "mode": email }, { "name": "card", "mode": card }] });
+        let rule = |name: &str, mode: &str| Guardrail {
+            name: name.to_owned(),
+            modes: vec![GuardrailMode { mode: mode.to_owned(), ..GuardrailMode::default() }],
+            ..Guardrail::default()
+        };
+        let rules = |email: &str, card: &str| GuardrailList {
+            rules: vec![rule("email", email), rule("card", card)],
+            ..GuardrailList::default()
+        };
         let before = rules("monitor", "monitor");
         let now = rules("monitor", "redact");
         assert!(

@@ -1,13 +1,13 @@
 //! Parses a request's changes to a guardrail rule and merges them into the current rule.
 
-use super::super::fields::Fields;
 use super::ALL_RULES;
 use super::external_filter::FilterFields;
 use crate::error::AdminError;
+use admin_api::guardrails::changes::GuardrailUpdate;
 use firewall::builtin;
-use firewall::rules::{DEFAULT_MATCH_BYTES, Detector, MATCH_BYTES_MAX, Mode, Rule, RuleScope, RuleSet, ScanTarget};
+use firewall::rules::{DEFAULT_MATCH_BYTES, Detector, Mode, Rule, RuleScope, RuleSet, ScanTarget};
 use firewall::scan::{Direction, Scanner};
-use serde_json::{Value, json as value};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The fields of a rule that a request can set. Omitted fields keep their values.
@@ -25,21 +25,18 @@ pub(super) struct RuleFields {
 }
 
 impl RuleFields {
-    pub(super) fn read(fields: &mut Fields, scope: RuleScope) -> Result<Self, AdminError> {
-        let texts = |fields: &mut Fields, name| if fields.has(name) { fields.texts(name).map(Some) } else { Ok(None) };
+    pub(super) fn parse(update: GuardrailUpdate, scope: RuleScope) -> Result<Self, AdminError> {
+        let GuardrailUpdate { mode, pattern, longest, words, near, allow, looks_at, service } = update;
         Ok(Self {
             scope,
-            mode: fields
-                .nullable_text("mode")?
-                .map(|mode| mode.map(|mode| parse_mode(&mode)).transpose())
-                .transpose()?,
-            pattern: fields.text("pattern")?,
-            longest: fields.unsigned("longest", MATCH_BYTES_MAX as u64)?,
-            words: texts(fields, "words")?,
-            filter: FilterFields::read(fields)?,
-            near: texts(fields, "near")?,
-            allow: texts(fields, "allow")?,
-            looks_at: fields.text("looks_at")?.map(|text| parse_direction(&text)).transpose()?,
+            mode: mode.into_text_change().map(|mode| mode.as_deref().map(parse_mode).transpose()).transpose()?,
+            pattern,
+            longest,
+            words: words.into_value_or_empty(),
+            filter: FilterFields::parse(service)?,
+            near: near.into_value_or_empty(),
+            allow: allow.into_value_or_empty(),
+            looks_at: looks_at.as_deref().map(parse_direction).transpose()?,
         })
     }
 
@@ -52,14 +49,14 @@ impl RuleFields {
     pub(super) fn audit_detail(&self) -> Value {
         let count = |texts: &Option<Vec<String>>| texts.as_ref().map(Vec::len);
         let mode = self.mode.map(|mode| mode.map_or("inherit", Mode::as_str));
-        let noted = value!({
+        let detail = json!({
             "for": (mode.is_some() || self.allow.is_some()).then(|| self.scope.to_string()), "mode": mode,
             "pattern_bytes": self.pattern.as_ref().map(String::len), "longest": self.longest,
             "words": count(&self.words), "near": count(&self.near), "allow": count(&self.allow),
             "looks_at": self.looks_at, "service": self.filter.audit_detail(),
         });
-        let Value::Object(noted) = noted else { return noted };
-        noted.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
+        let Value::Object(detail) = detail else { return detail };
+        detail.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
     }
 
     /// Sets the mode of every rule.
@@ -119,8 +116,8 @@ impl RuleFields {
         rule.finds = self.merge_detector(rule.finds)?;
         let is_filter = rule.finds.service().is_some();
         // Responses are delayed by an external guardrail, so by default it scans only requests.
-        let of_new = if is_filter { ScanTarget::Requests } else { ScanTarget::Both };
-        rule.looks_at = looks_at.unwrap_or(if before.is_none() { of_new } else { rule.looks_at });
+        let default_target = if is_filter { ScanTarget::Requests } else { ScanTarget::Both };
+        rule.looks_at = looks_at.unwrap_or(if before.is_none() { default_target } else { rule.looks_at });
         if before.as_ref().is_none_or(|before| !matches_same_content(before, &rule)) {
             build(name, &mut rule)?;
         }
@@ -204,5 +201,17 @@ fn parse_direction(text: &str) -> Result<ScanTarget, AdminError> {
         "requests" => Ok(ScanTarget::Requests),
         "answers" => Ok(ScanTarget::Answers),
         _ => Err(AdminError::invalid("looks_at", "must be `both`, `requests` or `answers`")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes::validation::request_schema;
+
+    #[test]
+    fn the_api_accepts_the_longest_match_that_the_scanner_supports() {
+        let schema = request_schema::<GuardrailUpdate>();
+        assert_eq!(schema["properties"]["longest"]["maximum"], firewall::rules::MATCH_BYTES_MAX);
     }
 }

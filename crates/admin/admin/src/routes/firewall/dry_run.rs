@@ -4,20 +4,18 @@
 //! The text is not stored. The test uses separate placeholders, so it does not reveal the placeholders of any team.
 
 use super::super::Admin;
-use super::super::fields::Fields;
+use super::super::handler::{BodyInput, Outcome, Reply};
 use super::change::RuleFields;
-use crate::error::{AdminError, json};
-use axum::extract::{Request, State};
-use axum::response::Response;
+use crate::error::AdminError;
+use admin_api::guardrails::dry_run::{GuardrailMatch, GuardrailTest, TestGuardrailsRequest, TrialGuardrail};
+use axum::extract::State;
 use engine::screening::Match;
 use firewall::placeholder::Placeholders;
 use firewall::rules::{Detector, Mode, Rule, RuleScope, RuleSet, RuleSubject, ScanTarget};
 use firewall::scan::{Direction, RuleMatch, Scanner};
 use firewall::text_stream::merge_overlaps;
 use firewall::{builtin, rules::BadRule};
-use http::StatusCode;
 use ledger::model::ScopeKind;
-use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
@@ -33,22 +31,16 @@ struct SimulatedCaller {
     model: [String; 3],
 }
 
-pub(in super::super) async fn test_text(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let mut fields = Fields::from_large_body(request.into_body(), BODY_MAX).await?;
-    let text = fields.text("text")?;
-    let of = fields.text("as")?;
-    let rules = fields.objects("rules")?;
-    fields.finish()?;
-    let text = text.ok_or_else(|| AdminError::invalid("text", "is required"))?;
-    let whose = resolve_caller(&admin, of).await?;
+pub(in super::super) async fn test_text(
+    State(admin): State<Admin>,
+    mut input: BodyInput<TestGuardrailsRequest>,
+) -> Outcome<GuardrailTest> {
+    let TestGuardrailsRequest { text, r#as, rules } = input.large_body(BODY_MAX).await?;
+    let caller = resolve_caller(&admin, r#as).await?;
     let mut tried = Vec::new();
-    for mut rule in rules {
-        let name = rule
-            .text("name")?
-            .ok_or_else(|| AdminError::invalid("name", "Every entry in `rules` must have a `name`."))?;
-        let given = RuleFields::read(&mut rule, RuleScope::Cluster)?;
-        rule.finish()?;
-        tried.push((name, given));
+    for TrialGuardrail { name, rule } in rules {
+        let name = name.ok_or_else(|| AdminError::invalid("name", "Every entry in `rules` must have a `name`."))?;
+        tried.push((name, RuleFields::parse(rule, RuleScope::Cluster)?));
     }
     let rules = admin.settings.rules.state().await.rules;
     // The only external guardrail that is called is the one that runs next to the gateway, with its stored settings. A
@@ -66,9 +58,9 @@ pub(in super::super) async fn test_text(State(admin): State<Admin>, request: Req
         for (name, given) in tried {
             given.apply_to(&name, &mut rules)?;
         }
-        find(&rules, &whose, &text, &names)
+        find(&rules, &caller, &text, &names)
     });
-    Ok(json(StatusCode::OK, &found.await.map_err(|_| AdminError::Internal)??))
+    Ok(Reply::ok(&found.await.map_err(|_| AdminError::Internal)??))
 }
 
 async fn resolve_caller(admin: &Admin, text: Option<String>) -> Result<SimulatedCaller, AdminError> {
@@ -103,25 +95,25 @@ async fn resolve_caller(admin: &Admin, text: Option<String>) -> Result<Simulated
 /// enable it.
 fn find(
     rules: &RuleSet,
-    whose: &SimulatedCaller,
+    caller: &SimulatedCaller,
     text: &str,
     names: &BTreeMap<String, Arc<[Match]>>,
-) -> Result<Value, AdminError> {
+) -> Result<GuardrailTest, AdminError> {
     let bad = |bad: BadRule| AdminError::from(bad);
-    let model = whose.model.each_ref().map(String::as_str);
-    let whose = RuleSubject { key: whose.key, team: whose.team, model, other_models: &[] };
+    let model = caller.model.each_ref().map(String::as_str);
+    let subject = RuleSubject { key: caller.key, team: caller.team, model, other_models: &[] };
     let mut all: BTreeMap<String, Rule> = builtin::names().map(|name| (name.to_owned(), Rule::default())).collect();
     all.extend(rules.rules.clone());
-    let modes: BTreeMap<String, Mode> = all.iter().map(|(name, rule)| (name.clone(), rule.mode(whose))).collect();
-    let is_not_asked = |name: &String, rule: &Rule| rule.finds.service().is_some() && !names.contains_key(name);
-    let outside: Vec<String> =
-        all.extract_if(.., |name, rule| is_not_asked(name, rule)).map(|(name, _)| name).collect();
+    let modes: BTreeMap<String, Mode> = all.iter().map(|(name, rule)| (name.clone(), rule.mode(subject))).collect();
+    let is_untested = |name: &String, rule: &Rule| rule.finds.service().is_some() && !names.contains_key(name);
+    let untested: Vec<String> =
+        all.extract_if(.., |name, rule| is_untested(name, rule)).map(|(name, _)| name).collect();
     for (name, rule) in &mut all {
         rule.modes = [(RuleScope::Cluster, modes[name].max(Mode::Monitor))].into();
         rule.looks_at = ScanTarget::Both;
     }
     let scanner = Scanner::new(&RuleSet { rules: all, ..RuleSet::default() }).map_err(bad)?;
-    let looks = scanner.modes(whose, Direction::Request);
+    let looks = scanner.modes(subject, Direction::Request);
     let mut found = scanner.find(&looks, text, "");
     let mut kinds = BTreeMap::new();
     for (rule, name, _) in scanner.rules().filter(|(rule, ..)| looks[usize::from(*rule)] != Mode::Disabled) {
@@ -138,17 +130,17 @@ fn find(
     found.sort_by_key(|found| found.at.start);
     let mode = |found: &RuleMatch| modes[&**scanner.name(found.rule)];
     let place = |found: &RuleMatch| {
-        let [begin, end] = [found.at.start, found.at.end].map(|at| text[..at].chars().count());
-        value!({ "rule": scanner.name(found.rule), "mode": mode(found), "begin": begin, "end": end })
+        let [begin, end] = [found.at.start, found.at.end].map(|at| text[..at].chars().count() as u64);
+        GuardrailMatch { rule: scanner.name(found.rule).to_string(), mode: mode(found).as_str().to_owned(), begin, end }
     };
     let refused_by = found.iter().find(|found| mode(found) == Mode::Enforce).map(|found| scanner.name(found.rule));
     let redacted: Vec<RuleMatch> = found.iter().filter(|found| mode(found) == Mode::Redact).cloned().collect();
     let mut after = String::new();
     let mut at = 0;
-    let mut stand_ins = Placeholders::new([0; 32]);
+    let mut placeholders = Placeholders::new([0; 32]);
     for (place, rule) in merge_overlaps(&redacted, &looks) {
         after.push_str(&text[at..place.start]);
-        after.push_str(stand_ins.redact(
+        after.push_str(placeholders.redact(
             kinds.get(&(rule, place.start)).unwrap_or(&scanner.name(rule)),
             scanner.class(rule),
             &text[place.clone()],
@@ -156,7 +148,10 @@ fn find(
         at = place.end;
     }
     after.push_str(&text[at..]);
-    Ok(value!({
-        "found": found.iter().map(place).collect::<Vec<_>>(), "text": after, "refused_by": refused_by, "not_asked": outside,
-    }))
+    Ok(GuardrailTest {
+        found: found.iter().map(place).collect(),
+        text: after,
+        refused_by: refused_by.map(ToString::to_string),
+        not_asked: untested,
+    })
 }

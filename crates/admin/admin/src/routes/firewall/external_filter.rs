@@ -1,9 +1,9 @@
 //! Parses a request's settings for an external guardrail and merges them into the current settings.
 
-use super::super::fields::Fields;
-use super::read_unreadable_policy;
+use super::parse_unreadable_policy;
 use crate::error::AdminError;
 use crate::settings::redacted_settings::{missing_error, restore};
+use admin_api::guardrails::changes::GuardrailServiceUpdate;
 use firewall::rules::{Detector, NEW_CHARACTERS_MAX, Service, UnreadablePolicy};
 
 /// A type of external guardrail: the field that selects it, the constructor for its rule, and its default timeout in
@@ -18,9 +18,6 @@ const KINDS: [Kind; 6] = [
     ("bedrock_guardrail", Detector::BedrockGuardrail, 5_000),
     ("openai_moderation", Detector::OpenaiModeration, 5_000),
 ];
-
-/// The upper bound for `new_characters_max`. No deadline is long enough to scan more.
-const NEW_CHARACTERS_CEILING: u64 = 10_000_000;
 
 /// The fields of an external guardrail that a request can set. Omitted fields keep their values.
 pub(super) struct FilterFields {
@@ -44,24 +41,40 @@ struct Settings {
 }
 
 impl FilterFields {
-    pub(super) fn read(fields: &mut Fields) -> Result<Self, AdminError> {
-        let mut named = Vec::new();
-        for kind in KINDS {
-            named.extend(fields.text(kind.0)?.map(|text| (kind, text)));
-        }
+    pub(super) fn parse(update: GuardrailServiceUpdate) -> Result<Self, AdminError> {
+        let GuardrailServiceUpdate {
+            guardrail,
+            presidio,
+            names,
+            prompt_shields,
+            bedrock_guardrail,
+            openai_moderation,
+            service_url,
+            service_key,
+            deadline_ms,
+            send_identity,
+            language,
+            entities,
+            score_percent_min,
+            new_characters_max,
+            beyond,
+            guardrail_version,
+        } = update;
+        // These are in the order of `KINDS`.
+        let addresses: [_; KINDS.len()] =
+            [guardrail, presidio, names, prompt_shields, bedrock_guardrail, openai_moderation];
+        let named = KINDS.into_iter().zip(addresses).filter_map(|(kind, address)| Some((kind, address?))).collect();
         let settings = Settings {
-            url: fields.text("service_url")?,
-            key: fields.text("service_key")?,
-            deadline_ms: fields.limit("deadline_ms")?,
-            send_identity: if fields.has("send_identity") { Some(fields.flag("send_identity")?) } else { None },
-            language: fields.text("language")?,
-            entities: if fields.has("entities") { Some(fields.texts("entities")?) } else { None },
-            score_percent_min: fields
-                .unsigned("score_percent_min", 100)?
-                .and_then(|percent| u8::try_from(percent).ok()),
-            new_characters_max: fields.unsigned("new_characters_max", NEW_CHARACTERS_CEILING)?,
-            beyond: read_unreadable_policy(fields, "beyond")?,
-            guardrail_version: fields.text("guardrail_version")?,
+            url: service_url,
+            key: service_key,
+            deadline_ms,
+            send_identity: send_identity.into_value_or_empty(),
+            language,
+            entities: entities.into_value_or_empty(),
+            score_percent_min: score_percent_min.and_then(|percent| u8::try_from(percent).ok()),
+            new_characters_max,
+            beyond: parse_unreadable_policy("beyond", beyond.as_deref())?,
+            guardrail_version,
         };
         Ok(Self { named, settings })
     }
@@ -89,8 +102,8 @@ impl FilterFields {
     /// Applies these fields to a rule's detector and returns the result.
     pub(super) fn apply_to(mut self, before: Detector) -> Result<Detector, AdminError> {
         let named = self.named.pop();
-        let of_before = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
-        let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(of_before) else {
+        let previous_kind = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
+        let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(previous_kind) else {
             let problem = "These settings apply only to an external guardrail. Specify its URL in `guardrail`, \
                 `presidio`, `names` or another provider field.";
             return if self.is_given() { Err(AdminError::invalid("guardrail", problem)) } else { Ok(before) };

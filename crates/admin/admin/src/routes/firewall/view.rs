@@ -4,77 +4,129 @@ use super::super::Admin;
 use super::released_title::released_title;
 use super::tenant;
 use crate::settings::rule_documents::FirewallState;
+use admin_api::Patch;
+use admin_api::guardrails::rules::{
+    Guardrail, GuardrailAllowlist, GuardrailList, GuardrailMode, GuardrailScope, GuardrailService, NameDetectionModel,
+};
 use firewall::builtin;
-use firewall::rules::{Detector, Mode, Rule, RuleScope, Service};
+use firewall::rules::{Detector, Mode, Rule, RuleScope, ScanTarget, Service, UnreadablePolicy};
 use gateway_config::redact;
 use ledger::model::Scope;
-use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 
-/// Returns the details of the rules that `asked` selects, including built-in rules that have never been configured.
-pub(super) async fn rules_json(admin: &Admin, state: &FirewallState, asked: impl Fn(&str) -> bool) -> Value {
+/// Returns the details of the rules that `is_selected` selects, including built-in rules that have never been configured.
+pub(super) async fn list(admin: &Admin, state: &FirewallState, is_selected: impl Fn(&str) -> bool) -> GuardrailList {
     let unset = Rule::default();
     let mut rules: BTreeMap<&str, &Rule> = builtin::names().map(|name| (name, &unset)).collect();
     rules.extend(state.rules.rules.iter().map(|(name, rule)| (name.as_str(), rule)));
-    rules.retain(|name, _| asked(name));
+    rules.retain(|name, _| is_selected(name));
     let scopes = rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
     let mut scopes: Vec<Scope> = scopes.chain(&state.rules.coding_agents).filter_map(tenant).collect();
     scopes.sort_unstable();
     scopes.dedup();
     let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
-    let mut all = Vec::new();
+    let mut guardrails = Vec::new();
     for (name, rule) in rules {
-        let mut shown = rule_json(name, rule, &names);
-        if let Detector::Names(service) = &rule.finds {
-            shown["reads"] = name_service_info(admin, service).await;
-        }
-        all.push(shown);
+        let reads = match &rule.finds {
+            Detector::Names(service) => name_detection_model(admin, service).await.map_or(Patch::Clear, Patch::Set),
+            _ => Patch::Keep,
+        };
+        guardrails.push(rule_view(name, rule, reads, &names));
     }
-    let agents = state.rules.coding_agents.iter();
-    let agents: Vec<Value> =
-        agents.map(|of| value!({ "for": of.to_string(), "name": tenant(of).and_then(|of| names.get(&of)) })).collect();
-    let behind: Vec<u64> = state.nodes.iter().filter(|node| !node.has_rules).map(|node| node.id).collect();
-    value!({
-        "version": state.version, "rules": all, "coding_agents": agents, "unreadable": state.rules.unreadable,
-        "trusted_tools": state.rules.trusted_tools, "nodes": state.nodes, "behind": behind,
+    GuardrailList {
+        version: state.version,
+        rules: guardrails,
+        coding_agents: state.rules.coding_agents.iter().map(|scope| scope_view(scope, &names)).collect(),
+        unreadable: state.rules.unreadable.map(policy_name),
+        trusted_tools: state.rules.trusted_tools.iter().cloned().collect(),
+        nodes: state.nodes.clone(),
+        behind: state.nodes.iter().filter(|node| !node.has_rules).map(|node| node.id).collect(),
+    }
+}
+
+/// Returns the model that the `tokligence-names` service next to this node runs, and its speed. Returns `None` if the
+/// service does not respond.
+async fn name_detection_model(admin: &Admin, service: &Service) -> Option<NameDetectionModel> {
+    let about = admin.app.firewall_services.names_model(service).await?;
+    Some(NameDetectionModel {
+        model: about.model,
+        characters_per_second: about.characters_per_second,
+        seconds_for_100_kb: 100_000_u64.div_ceil(about.characters_per_second.max(1)),
     })
 }
 
-/// Returns the model that the `tokligence-names` service next to this node runs, and its speed. Returns null if the
-/// service does not respond.
-async fn name_service_info(admin: &Admin, service: &Service) -> Value {
-    let Some(about) = admin.app.firewall_services.names_model(service).await else { return Value::Null };
-    let mut reads = value!(about);
-    reads["seconds_for_100_kb"] = 100_000_u64.div_ceil(about.characters_per_second.max(1)).into();
-    reads
+fn rule_view(name: &str, rule: &Rule, reads: Patch<NameDetectionModel>, names: &BTreeMap<Scope, String>) -> Guardrail {
+    let cluster_mode = rule.modes.get(&RuleScope::Cluster).copied().unwrap_or_default();
+    let overrides = rule.modes.iter().filter(|(scope, _)| **scope != RuleScope::Cluster);
+    let mode_view = |(scope, mode): (&RuleScope, &Mode)| GuardrailMode {
+        scope: scope_view(scope, names),
+        mode: mode.as_str().to_owned(),
+    };
+    let allowlists = rule.allow_for.iter();
+    let looks_at = match rule.looks_at {
+        ScanTarget::Both => "both",
+        ScanTarget::Requests => "requests",
+        ScanTarget::Answers => "answers",
+    };
+    Guardrail {
+        name: name.to_owned(),
+        title: title(name, rule),
+        description: Some(description(name, rule)),
+        kind: rule.finds.kind().to_owned(),
+        modes: std::iter::once((&RuleScope::Cluster, &cluster_mode)).chain(overrides).map(mode_view).collect(),
+        looks_at: looks_at.to_owned(),
+        near: rule.near.clone(),
+        allow: rule.allow.clone(),
+        allow_for: allowlists
+            .map(|(scope, allow)| GuardrailAllowlist { scope: scope_view(scope, names), allow: allow.clone() })
+            .collect(),
+        longest: longest_match_bytes(name, rule).map(|bytes| bytes as u64),
+        pattern: if let Detector::Pattern { pattern, .. } = &rule.finds { Some(pattern.clone()) } else { None },
+        words: if let Detector::Words { words } = &rule.finds { Some(words.len() as u64) } else { None },
+        service: rule.finds.service().map(service_view),
+        reads,
+    }
 }
 
-fn rule_json(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
-    let everybody = rule.modes.get(&RuleScope::Cluster).copied().unwrap_or_default();
-    let others = rule.modes.iter().filter(|(scope, _)| **scope != RuleScope::Cluster);
-    let mode = |scope: &RuleScope, mode: Mode| {
-        let name = tenant(scope).and_then(|tenant| names.get(&tenant));
-        value!({ "for": scope.to_string(), "name": name, "mode": mode })
-    };
-    let modes: Vec<Value> =
-        std::iter::once((&RuleScope::Cluster, &everybody)).chain(others).map(|(scope, of)| mode(scope, *of)).collect();
-    let allow_for = rule.allow_for.iter().map(|(scope, allow)| {
-        let name = tenant(scope).and_then(|tenant| names.get(&tenant));
-        value!({ "for": scope.to_string(), "name": name, "allow": allow })
-    });
-    let allow_for: Vec<Value> = allow_for.collect();
-    let mut shown = value!({
-        "name": name, "title": title(name, rule), "description": description(name, rule),
-        "kind": rule.finds.kind(), "modes": modes,
-        "looks_at": rule.looks_at, "near": rule.near, "allow": rule.allow, "allow_for": allow_for, "longest": longest_match_bytes(name, rule),
-    });
-    match &rule.finds {
-        Detector::BuiltIn => {}
-        Detector::Pattern { pattern, .. } => shown["pattern"] = value!(pattern),
-        Detector::Words { words } => shown["words"] = value!(words.len()),
-        filter => shown["service"] = redact::json(value!(filter.service())),
+fn scope_view(scope: &RuleScope, names: &BTreeMap<Scope, String>) -> GuardrailScope {
+    GuardrailScope { r#for: scope.to_string(), name: tenant(scope).and_then(|tenant| names.get(&tenant)).cloned() }
+}
+
+/// Returns a service's settings, with the secrets in all URLs redacted.
+fn service_view(service: &Service) -> GuardrailService {
+    let Service {
+        url,
+        key,
+        deadline_ms,
+        send_identity,
+        language,
+        entities,
+        score_percent_min,
+        new_characters_max,
+        beyond,
+        guardrail,
+        guardrail_version,
+    } = service;
+    GuardrailService {
+        url: redact::url(url),
+        key: redact::text(key),
+        deadline_ms: *deadline_ms,
+        send_identity: *send_identity,
+        language: redact::text(language),
+        entities: entities.iter().map(|entity| redact::text(entity)).collect(),
+        score_percent_min: *score_percent_min,
+        new_characters_max: *new_characters_max,
+        beyond: beyond.map(policy_name),
+        guardrail: redact::text(guardrail),
+        guardrail_version: redact::text(guardrail_version),
     }
-    shown
+}
+
+fn policy_name(policy: UnreadablePolicy) -> String {
+    match policy {
+        UnreadablePolicy::Pass => "pass".to_owned(),
+        UnreadablePolicy::Refuse => "refuse".to_owned(),
+    }
 }
 
 fn title(name: &str, rule: &Rule) -> String {

@@ -3,8 +3,8 @@
 
 use crate::format::{join_list, money, number, several, span};
 use crate::reports::replays::Outcome;
+use admin_api::diagnostics::preview::{PreviewComparison, PreviewOutcome, PreviewRange};
 use replay::Tally;
-use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -131,21 +131,29 @@ impl ReplayComparison {
         self.today.refused.saturating_sub(self.changed.refused)
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        let shown = |tally: &Tally| {
-            json!({
-                "refused": tally.refused, "waited": tally.waited, "wait_median_ms": tally.wait_percentile_us(50) / 1_000,
-                "wait_p95_ms": tally.wait_percentile_us(95) / 1_000, "wait_total_ms": tally.wait_us / 1_000, "tokens": tally.tokens,
-                "cost_nano_usd": tally.cost_nano_usd,
-            })
+    /// Returns the API form of the comparison.
+    pub(super) fn view(&self) -> PreviewComparison {
+        let outcome = |tally: &Tally| PreviewOutcome {
+            refused: tally.refused,
+            waited: tally.waited,
+            wait_median_ms: tally.wait_percentile_us(50) / 1_000,
+            wait_p95_ms: tally.wait_percentile_us(95) / 1_000,
+            wait_total_ms: tally.wait_us / 1_000,
+            tokens: tally.tokens,
+            cost_nano_usd: tally.cost_nano_usd,
         };
         let [refused, waits_us] = self.ranges();
-        json!({
-            "range": { "refused": refused, "wait_median_ms": waits_us.map(|us| us / 1_000) }, "is_close": self.is_precise(),
-            "requests": self.happened.requests, "more_refused": self.newly_rejected(), "served_after_all": self.newly_served(),
-            "happened": shown(&self.happened), "today": shown(&self.today), "changed": shown(&self.changed),
-            "is_confirmed": self.is_confirmed(),
-        })
+        PreviewComparison {
+            requests: self.happened.requests,
+            more_refused: self.newly_rejected(),
+            served_after_all: self.newly_served(),
+            happened: outcome(&self.happened),
+            today: outcome(&self.today),
+            changed: outcome(&self.changed),
+            range: PreviewRange { refused, wait_median_ms: waits_us.map(|us| us / 1_000) },
+            is_confirmed: self.is_confirmed(),
+            is_close: self.is_precise(),
+        }
     }
 }
 
@@ -225,8 +233,8 @@ mod tests {
     #[test]
     fn a_median_between_short_and_long_waits_is_a_range() {
         assert!(compared(tally(0, &[(400, 0), (600, 4_096)])).is_precise());
-        let shown = compared(tally(0, &[(490, 0), (510, 4_096)])).to_json();
-        assert_eq!((&shown["is_close"], &shown["range"]["wait_median_ms"]), (&json!(false), &json!([0, 4_194])));
+        let view = compared(tally(0, &[(490, 0), (510, 4_096)])).view();
+        assert_eq!((view.is_close, view.range.wait_median_ms), (false, [0, 4_194]));
         let happened = tally(0, &[(510, 0), (490, 4_096)]);
         let replayed = |short| ReplayComparison {
             happened: happened.clone(),
@@ -242,13 +250,13 @@ mod tests {
         let mut changed = refusing(100);
         changed.guessed = 300;
         let between = |ends: Option<[u64; 2]>| {
-            let shown =
+            let view =
                 ReplayComparison { at_extremes: ends.map(|ends| ends.map(refusing)), ..compared(changed.clone()) }
-                    .to_json();
-            json!([shown["is_close"], shown["range"]["refused"]])
+                    .view();
+            (view.is_close, view.range.refused)
         };
-        assert_eq!(between(Some([80, 120])), json!([true, [80, 120]]));
-        assert_eq!(between(Some([70, 110])), json!([false, [70, 110]]));
-        assert_eq!(between(None), json!([false, [100, 100]]));
+        assert_eq!(between(Some([80, 120])), (true, [80, 120]));
+        assert_eq!(between(Some([70, 110])), (false, [70, 110]));
+        assert_eq!(between(None), (false, [100, 100]));
     }
 }

@@ -1,0 +1,24 @@
+//! Converts findings to and from the issues of the admin API.
+
+use super::cluster_findings;
+use admin_api::diagnostics::doctor::Issue;
+use engine::active_findings::Finding;
+use std::collections::BTreeSet;
+
+/// Returns the API form of a finding.
+pub(crate) fn from_finding(finding: Finding) -> Issue {
+    let Finding { kind, severity, since, what, hits, next, about, is_hearsay, of: _ } = finding;
+    Issue { kind, severity, since, what, hits, next, about, is_hearsay }
+}
+
+fn to_finding(issue: Issue) -> Finding {
+    let Issue { kind, severity, since, what, hits, next, about, is_hearsay } = issue;
+    Finding { kind, severity, since, what, hits, next, about, is_hearsay, of: None }
+}
+
+/// Merges the issues that several nodes returned, most severe first. `running` contains the IDs of those nodes, so none
+/// of them is reported as down.
+pub fn merge_issues(issues: Vec<Issue>, running: &BTreeSet<u64>) -> Vec<Issue> {
+    let findings = issues.into_iter().map(to_finding).collect();
+    cluster_findings::merge_reports(findings, running).into_iter().map(from_finding).collect()
+}
