@@ -4,14 +4,18 @@
 //! requests, and `gateway audit` lists who changed what.
 
 use super::Context;
-use super::client::{Call, Client};
+use super::client::Client;
 use super::failure::Failure;
-use super::output::{cell, sanitize, table, text_cell, time_text};
+use super::output::{sanitize, table, text_cell, time_text};
 use admin::merge_issues;
+use admin_api::Response;
+use admin_api::access::audit::{self, AuditEntry, ListAuditQuery};
 use admin_api::diagnostics::doctor::{self, DoctorReport, Issue};
 use admin_api::diagnostics::rejections::{self, ListRejectionsQuery, Rejection};
+use admin_api::limits::pools;
+use admin_api::models::{definitions, target_keys};
 use clap::Args;
-use serde_json::Value;
+use serde::Deserialize;
 use std::collections::BTreeSet;
 
 const REJECTIONS_EXAMPLES: &str = "Examples:
@@ -90,25 +94,31 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
 /// Lists the settings that were made by command and differ from the node files. They are not problems, but anyone who
 /// reads the files should know about them.
 async fn notes(context: &Context) -> String {
-    let list = async |path: &str, list: &str| {
-        let all: Value = context.client.json(Call::get(&[path])).await.unwrap_or_default();
-        all[list].as_array().cloned().unwrap_or_default()
-    };
-    let names = |rows: Vec<Value>, name: &str| rows.iter().map(|row| cell(&row[name])).collect::<Vec<_>>().join(", ");
-    let pools = list("pools", "pools").await.into_iter().filter(|pool| !pool["in_file"].is_null()).collect();
-    let models =
-        list("models", "models").await.into_iter().filter(|model| model["from"] == "cluster_over_file").collect();
-    let keys = list("target-keys", "target_keys").await;
-    let all = [
-        (names(pools, "model"), "Limits", "gateway model limits list"),
-        (names(models, "name"), "Model settings", "gateway model show MODEL"),
-        (names(keys, "target"), "Provider API keys", "gateway model target key list"),
-    ];
-    let said = all.into_iter().filter(|(names, ..)| !names.is_empty());
-    said.map(|(names, what, shown)| {
-        format!("\n\n{what} changed at runtime override the configuration file for: {names}. See `{shown}`.")
-    })
-    .collect()
+    let client = &context.client;
+    let limits = client.call(pools::LIST.request()).await.unwrap_or_default();
+    let models = client.call(definitions::LIST.request()).await.unwrap_or_default();
+    let keys = client.call(target_keys::LIST.request()).await.unwrap_or_default();
+    let limits = limits.pools.iter().filter(|limits| limits.in_file.is_some());
+    let models = models.models.iter().map(|model| &model.summary).filter(|model| model.from == "cluster_over_file");
+    [
+        override_note("Limits", limits.map(|limits| &*limits.model), "gateway model limits list"),
+        override_note("Model settings", models.map(|model| &*model.name), "gateway model show MODEL"),
+        override_note(
+            "Provider API keys",
+            keys.target_keys.iter().map(|key| &*key.target),
+            "gateway model target key list",
+        ),
+    ]
+    .concat()
+}
+
+/// Returns the note for one type of setting, or an empty string if there are no names.
+fn override_note<'a>(settings: &str, names: impl Iterator<Item = &'a str>, command: &str) -> String {
+    let names = names.map(text_cell).collect::<Vec<_>>().join(", ");
+    if names.is_empty() {
+        return String::new();
+    }
+    format!("\n\n{settings} changed at runtime override the configuration file for: {names}. See `{command}`.")
 }
 
 fn render_findings(all: &[Issue]) -> String {
@@ -164,24 +174,24 @@ fn rejection_row(rejection: &Rejection) -> [String; 8] {
 
 impl AuditArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let (mut all, mut before): (Vec<Value>, Option<u64>) = (Vec::new(), None);
+        let mut all: Vec<Response<AuditEntry>> = Vec::new();
+        let mut before = None;
         while all.len() < self.last {
-            let mut page: Value = context.client.json(Call::get(&["audit"]).query("before", before)).await?;
-            let Some(Value::Array(events)) = page.get_mut("events").map(Value::take) else {
-                return Err(Failure::unexpected_response(&"missing field `events`"));
-            };
-            all.extend(events);
-            before = page["next"].as_u64();
+            let page = context.client.call(audit::LIST.with_query(&ListAuditQuery { before })).await?;
+            // Keep each entry's original JSON for `--output json`.
+            let entries = Vec::<Response<AuditEntry>>::deserialize(&page.json()["events"]);
+            all.extend(entries.map_err(|error| Failure::unexpected_response(&error))?);
+            before = page.next;
             if before.is_none() {
                 break;
             }
         }
         all.truncate(self.last);
         context.output.show(&all, |all| {
-            let rows = all.iter().map(|row| {
-                let detail = Value::from(console::describe_change(&row["detail"]));
-                [&row["at"], &row["actor"], &row["action"], row.get("name").unwrap_or(&row["target_name"]), &detail]
-                    .map(cell)
+            let rows = all.iter().map(|entry| {
+                let name = entry.name.as_ref().unwrap_or(&entry.target_name);
+                let detail = console::describe_change(&entry.detail);
+                [&entry.at, &entry.actor, &entry.action, name, &detail].map(|text| text_cell(text.as_str()))
             });
             table(&["TIME", "ACTOR", "ACTION", "OBJECT", "DETAILS"], rows)
         })
