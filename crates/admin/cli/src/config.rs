@@ -1,16 +1,24 @@
 //! `gateway config`: manages the settings that admins make outside the node files as one file for version control.
 
 mod access;
+mod export;
 mod omissions;
+mod report;
 mod sections;
+mod writer;
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, table};
+use admin_api::limits::pools::{self, ModelLimitsQuery};
+use admin_api::models::config::{self, ApplyConfigRequest, ConfigExport, RollBackConfigRequest};
+use admin_api::{JsonObject, Response};
 use clap::Subcommand;
+use omissions::ActiveLimit;
+use report::{ChangeReport, render_history};
 use sections::{Change, ConfigSection, Entries};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -56,52 +64,54 @@ impl ConfigCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             ConfigCommand::History => {
-                let all: Value = context.client.json(Call::get(&["config", "history"])).await?;
-                context.output.show(&all, |all| {
-                    let rows = all["history"].as_array().into_iter().flatten().map(|change| {
-                        let what = change["changes"].as_array().into_iter().flatten().map(change_label);
-                        [
-                            cell(&change["version"]),
-                            cell(&change["at"]),
-                            cell(&change["by"]),
-                            what.collect::<Vec<_>>().join(", "),
-                        ]
-                    });
-                    table(&["VERSION", "TIME", "CHANGED BY", "CHANGES"], rows)
-                })
+                let history = context.client.call(config::HISTORY.request()).await?;
+                context.output.show(&history, |history| render_history(history))
             }
-            ConfigCommand::Export => {
-                let mut all: Value = context.client.json(omissions::request()).await?;
-                for part in ConfigSection::ALL {
-                    let mut entries = part.fetch_current(&context.client).await?;
-                    if part == ConfigSection::Teams {
-                        entries.values_mut().for_each(|team| access::add_empty_values(part, team));
-                    }
-                    all[part.section()] = json!(entries);
-                }
-                let pools = context.client.json(Call::get(&["pools"]).query("stale", Some("true"))).await?;
-                all["limits_in_effect"] = omissions::limits_in_effect(&pools);
-                all["not_included"] = json!(omissions::NOT_INCLUDED);
-                context.output.show(&all, to_toml)
-            }
-            ConfigCommand::Diff { file } => {
-                let changed = apply(context, &file, true).await?;
-                match changed["changes"].as_array().is_some_and(Vec::is_empty) {
-                    true => Ok(()),
-                    false => Err(Failure::Unhealthy(format!("The cluster's settings differ from {}.", file.display()))),
-                }
-            }
+            ConfigCommand::Export => context.output.show(&ClusterSettings::fetch(context).await?, to_toml),
+            ConfigCommand::Diff { file } => match apply(context, &file, true).await?.is_empty() {
+                true => Ok(()),
+                false => Err(Failure::Unhealthy(format!("The cluster's settings differ from {}.", file.display()))),
+            },
             ConfigCommand::Apply { file, dry_run } => apply(context, &file, dry_run).await.map(drop),
             ConfigCommand::Rollback { version, dry_run } => {
-                let body = json!({ "to": version, "dry_run": dry_run });
-                let changed: Value = context.client.json(Call::post(&["config", "rollback"], &body)).await?;
-                context.output.show(&changed, render_changes)
+                let body = RollBackConfigRequest { to: Some(version), dry_run };
+                let outcome = context.client.call(config::ROLL_BACK.with_body(&body)).await?;
+                context.output.show(&outcome, |outcome| ChangeReport::new(outcome, Vec::new(), None).render())
             }
         }
     }
 }
 
-async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, Failure> {
+/// The contents of an export.
+#[derive(Default, Serialize)]
+struct ClusterSettings {
+    #[serde(flatten)]
+    config: Response<ConfigExport>,
+    /// The entries of each section, by its name in the file.
+    #[serde(flatten)]
+    sections: BTreeMap<&'static str, Entries>,
+    limits_in_effect: Vec<ActiveLimit>,
+    not_included: &'static [&'static str],
+}
+
+impl ClusterSettings {
+    async fn fetch(context: &Context) -> Result<Self, Failure> {
+        let config = context.client.call(omissions::request()).await?;
+        let mut sections = BTreeMap::new();
+        for part in ConfigSection::ALL {
+            let mut entries = export::fetch(&context.client, part).await?;
+            if part == ConfigSection::Teams {
+                entries.values_mut().for_each(|team| access::add_empty_values(part, team));
+            }
+            sections.insert(part.section(), entries);
+        }
+        let limits = context.client.call(pools::LIST.with_query(&ModelLimitsQuery { stale: true })).await?;
+        let limits_in_effect = omissions::limits_in_effect(&limits.pools);
+        Ok(Self { config, sections, limits_in_effect, not_included: &omissions::NOT_INCLUDED })
+    }
+}
+
+async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeReport, Failure> {
     let unreadable = |why: String| Failure::Refused(format!("Cannot read {}: {why}.", file.display()));
     let bytes = if file.as_os_str() == "-" {
         let mut bytes = Vec::new();
@@ -118,52 +128,44 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, F
     let client = &context.client;
     let mut changes = Vec::new();
     for (part, entries) in &wanted.parts {
-        changes.extend(part.changes(&part.fetch_current(client).await?, Some(entries)));
+        changes.extend(part.changes(&export::fetch(client, *part).await?, Some(entries)));
     }
     changes.sort_by_key(Change::deletes_profile);
-    let before: Value = client.json(Call::get(&["config"])).await?;
-    let body = json!({ "models": wanted.models, "aliases": wanted.aliases, "dry_run": dry_run });
-    let mut changed: Value = client.json(Call::put(&["config"], &body)).await?;
+    let version_before = client.call(config::EXPORT.request()).await?.version;
+    let body = ApplyConfigRequest { models: wanted.models, aliases: wanted.aliases, dry_run, version: None };
+    let outcome = client.call(config::APPLY.with_body(&body)).await?;
+    let mut missing_keys = None;
     if !dry_run {
-        let has_models = changed["changes"].as_array().is_some_and(|changes| !changes.is_empty());
-        apply_changes(context, &changes, before["version"].as_u64().filter(|_| has_models)).await?;
+        apply_changes(context, &changes, (!outcome.changes.is_empty()).then_some(version_before)).await?;
         // The changes are in effect, so a failure to look up this hint must not fail the command.
-        if let Ok(after) = client.json::<Value>(omissions::request()).await {
-            changed["missing_keys"] = omissions::missing_keys(&text, &after).into();
-        }
+        missing_keys = client.call(omissions::request()).await.ok().map(|after| omissions::missing_keys(&text, &after));
     }
-    let others = changes.iter().map(|change| {
-        let kind = change.part.section().trim_end_matches('s').replace("time_rule", "rule by time");
-        json!({ "kind": kind, "name": change.name, "before": change.before, "after": change.after })
-    });
-    if let Some(all) = changed["changes"].as_array_mut() {
-        all.extend(others);
-    }
-    context.output.show(&changed, render_changes)?;
-    Ok(changed)
+    let report = ChangeReport::new(&outcome, changes, missing_keys);
+    context.output.show(&report, ChangeReport::render)?;
+    Ok(report)
 }
 
 /// Applies changes in order. If a change is rejected, rolls back the earlier changes, including the file's models.
 async fn apply_changes(context: &Context, changes: &[Change], models_before: Option<u64>) -> Result<(), Failure> {
     for (place, change) in changes.iter().enumerate() {
-        let Err(refused) = change.apply(&context.client).await else { continue };
+        let Err(rejection) = change.apply(&context.client).await else { continue };
         let mut left = Vec::new();
         // The rejected change may have been partially applied.
-        for made in changes[..=place].iter().rev() {
-            if made.clone().invert().apply(&context.client).await.is_err() && made.name != change.name {
-                left.push(format!("{} {}", made.part.section(), made.name));
+        for applied in changes[..=place].iter().rev() {
+            if applied.clone().invert().apply(&context.client).await.is_err() && applied.name != change.name {
+                left.push(format!("{} {}", applied.part.section(), applied.name));
             }
         }
         if let Some(version) = models_before {
-            let body = json!({ "to": version, "dry_run": false });
-            let back: Result<Value, Failure> = context.client.json(Call::post(&["config", "rollback"], &body)).await;
-            left.extend(back.err().map(|_| "models".to_owned()));
+            let body = RollBackConfigRequest { to: Some(version), dry_run: false };
+            let rollback = context.client.call(config::ROLL_BACK.with_body(&body)).await;
+            left.extend(rollback.err().map(|_| "models".to_owned()));
         }
         let what = format!(
             "Cannot apply \"{}\" in section `{}`. {}",
             change.name,
             change.part.section(),
-            refused.to_string().trim_end_matches('.')
+            rejection.to_string().trim_end_matches('.')
         );
         return Err(Failure::Refused(match left.is_empty() {
             true => format!("{what}. Nothing was changed."),
@@ -176,18 +178,18 @@ async fn apply_changes(context: &Context, changes: &[Change], models_before: Opt
 /// The desired state that a file describes.
 #[derive(Debug, Default, PartialEq)]
 struct DesiredState {
-    models: Map<String, Value>,
-    aliases: Map<String, Value>,
+    models: JsonObject,
+    aliases: JsonObject,
     /// The sections that are present in the file.
     parts: Vec<(ConfigSection, Entries)>,
 }
 
 /// Parses a file. Sections other than those read here are specific to one node.
 fn read(text: &str) -> Result<DesiredState, String> {
-    let mut all: Map<String, Value> = toml::from_str(text.trim_start_matches('\u{feff}'))
+    let mut all: JsonObject = toml::from_str(text.trim_start_matches('\u{feff}'))
         .map_err(|error| gateway_config::redact::text(&error.to_string()))?;
     let table = |value: Option<Value>, name: &str| match value {
-        None => Ok(Map::new()),
+        None => Ok(JsonObject::new()),
         Some(Value::Object(table)) => Ok(table),
         Some(_) => Err(format!("`{name}` must be a table")),
     };
@@ -213,82 +215,24 @@ fn read(text: &str) -> Result<DesiredState, String> {
 }
 
 /// Formats all settings that admins added as a TOML file.
-fn to_toml(all: &Value) -> String {
-    let models = all["models"].as_object().cloned().unwrap_or_default();
-    let aliases = all["aliases"].as_object().cloned().unwrap_or_default();
-    let mut file = Map::new();
-    if !models.is_empty() {
-        file.insert("provider".to_owned(), json!({ "local": models }));
+fn to_toml(settings: &ClusterSettings) -> String {
+    let config = &settings.config;
+    let mut file = JsonObject::new();
+    if !config.models.is_empty() {
+        file.insert("provider".to_owned(), json!({ "local": config.models }));
     }
-    if !aliases.is_empty() {
-        file.insert("aliases".to_owned(), aliases.into());
+    if !config.aliases.is_empty() {
+        file.insert("aliases".to_owned(), json!(config.aliases));
     }
-    for part in ConfigSection::ALL {
-        if let Some(entries) = all[part.section()].as_object().filter(|entries| !entries.is_empty()) {
-            file.insert(part.section().to_owned(), entries.clone().into());
-        }
+    for (section, entries) in settings.sections.iter().filter(|(_, entries)| !entries.is_empty()) {
+        file.insert((*section).to_owned(), json!(entries));
     }
     let text = toml::to_string_pretty(&file).unwrap_or_default();
     format!(
         "# Cluster settings, with models as of version {}. This file contains no secrets.\n{}\n{text}",
-        all["version"],
-        omissions::comments(all)
+        config.version,
+        omissions::comments(config, &settings.limits_in_effect)
     )
-}
-
-fn change_label(change: &Value) -> String {
-    let (kind, name) = match (change.get("alias"), change["kind"].as_str()) {
-        (Some(alias), _) => ("alias ".to_owned(), alias),
-        // These types keep their former names in JSON.
-        (None, Some("rule by time")) => ("schedule ".to_owned(), &change["name"]),
-        (None, Some("firewall")) => ("guardrail ".to_owned(), &change["name"]),
-        (None, Some(kind)) => (format!("{kind} "), &change["name"]),
-        (None, None) => (String::new(), &change["model"]),
-    };
-    let how = match (change["before"].is_null(), change["after"].is_null()) {
-        (true, _) => "added",
-        (_, true) => "removed",
-        _ => "changed",
-    };
-    format!("{kind}{} {how}", cell(name))
-}
-
-fn render_changes(changed: &Value) -> String {
-    let changes = changed["changes"].as_array().cloned().unwrap_or_default();
-    if changes.is_empty() {
-        return "No changes.".to_owned();
-    }
-    let mut lines = Vec::new();
-    for change in &changes {
-        lines.push(change_label(change));
-        let table = |side: &str| change[side].as_object().cloned().unwrap_or_default();
-        let before = table("before");
-        let after = table("after");
-        for (key, value) in before.iter().filter(|(key, value)| after.get(*key) != Some(value)) {
-            lines.push(format!("  - {key} = {}", cell(value)));
-        }
-        for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
-            lines.push(format!("  + {key} = {}", cell(value)));
-        }
-        if change["other_key"] == true {
-            lines.push("  provider API key changed".to_owned());
-        }
-    }
-    let end = match changed["dry_run"] == true {
-        true => "Nothing was changed. This is a preview.".to_owned(),
-        false => format!(
-            "Applied as version {}. To restore earlier models and aliases, run `gateway config rollback VERSION`.",
-            changed["version"]
-        ),
-    };
-    for owner in changed["missing_keys"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        lines.push(format!(
-            "Warning: the export omitted the provider API key for \"{owner}\", and this cluster has none for it. \
-             Set it with `gateway model target key set {}`.",
-            store::format::shell_quote(owner)
-        ));
-    }
-    format!("{}\n\n{end}", lines.join("\n"))
 }
 
 #[cfg(test)]
@@ -298,16 +242,14 @@ mod tests {
     #[test]
     fn an_export_round_trips_and_node_sections_are_reported() {
         let models = json!({ "gpt-5.1": { "base_url": "http://a/v1", "targets": [{ "name": "east", "weight": 2 }] } });
-        let all = json!({ "version": 7, "models": models, "aliases": { "best": "gpt-5.1" }, "teams": { "search": { "rps": 5 } } });
-        let text = to_toml(&all);
+        let config = json!({ "version": 7, "models": models, "aliases": { "best": "gpt-5.1" } });
+        let teams = serde_json::from_value(json!({ "search": { "rps": 5 } })).unwrap();
+        let sections = BTreeMap::from([("teams", teams)]);
+        let text = to_toml(&ClusterSettings { config: config.try_into().unwrap(), sections, ..Default::default() });
         let wanted = read(&text).unwrap();
-        assert_eq!(
-            (Value::Object(wanted.models), &wanted.aliases["best"]),
-            (all["models"].clone(), &json!("gpt-5.1")),
-            "{text}"
-        );
+        assert_eq!((Value::Object(wanted.models), &wanted.aliases["best"]), (models, &json!("gpt-5.1")), "{text}");
         assert_eq!(wanted.parts[0].1["search"]["rps"], 5);
-        assert_eq!(read(&to_toml(&json!({ "version": 0 }))).unwrap(), DesiredState::default());
+        assert_eq!(read(&to_toml(&ClusterSettings::default())).unwrap(), DesiredState::default());
         assert!(read("[node]\nid = 1\n").unwrap_err().contains("`node` is not a section that this command can apply"));
     }
 }

@@ -4,6 +4,7 @@
 //! one must not lift a restriction. A file clears a setting with its empty value, such as `regions = []`.
 
 use super::sections::ConfigSection;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 type Table = Map<String, Value>;
@@ -44,8 +45,9 @@ fn settings(part: ConfigSection) -> impl Iterator<Item = (&'static str, Value)> 
     })
 }
 
-/// Returns the access settings that have a value in a row of the admin API.
-pub(super) fn from_row(part: ConfigSection, row: &Value) -> Table {
+/// Returns the access settings that have a value in a key, team or profile.
+pub(super) fn from_row(part: ConfigSection, row: &impl Serialize) -> Table {
+    let row = json!(row);
     let set = settings(part).filter(|(name, empty)| !row[*name].is_null() && row[*name] != *empty);
     set.map(|(name, _)| (name.to_owned(), row[name].clone())).collect()
 }
