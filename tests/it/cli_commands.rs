@@ -54,7 +54,7 @@ async fn one_command_creates_a_model_with_its_price_limits_and_fallback() {
     assert_eq!(limits["limits"]["rpm"], 600);
     assert_eq!(limits["limits"]["tokens_per_min"], 2_000_000);
     let shown = said(&gateway(&app.gateway, &["model", "show", "acme"]).await);
-    assert!(shown.contains("$3 input, $15 output") && shown.contains("acme: closed"), "{shown}");
+    assert!(shown.contains("$3.00 input, $15.00 output") && shown.contains("acme: closed"), "{shown}");
 
     // A model from the configuration file gets a price without being overridden.
     let priced = done(&app.gateway, &["model", "update", "m", "--input-price", "1", "--output-price", "2"]).await;

@@ -65,10 +65,13 @@ pub(super) enum PriceCommand {
 
 /// Formats the input and output price for one line of text.
 pub(super) fn summary(price: &ModelPrice) -> String {
-    match display::standard_prices(price) {
+    match [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k] {
         _ if price.free => "free".to_owned(),
-        [input, output, _] if input == "$0" && output == "$0" => display::extra_prices(price),
-        [input, output, _] => format!("{input} input, {output} output per million tokens"),
+        [0, 0] => display::extra_prices(price),
+        amounts => {
+            let [input, output] = amounts.map(display::money_per_million);
+            format!("{input} input, {output} output per million tokens")
+        }
     }
 }
 

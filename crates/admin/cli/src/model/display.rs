@@ -6,7 +6,7 @@ use admin_api::JsonObject;
 use admin_api::limits::pools::ModelLimits;
 use admin_api::models::aliases::ModelAlias;
 use admin_api::models::definitions::{ModelCapacity, ModelDetails, ModelList, TargetTest};
-use base::format::duration;
+use base::format::{count, duration};
 use serde_json::Value;
 
 /// Formats all models and aliases, followed by any problems.
@@ -93,17 +93,31 @@ fn setting_rows(settings: &JsonObject) -> Vec<[String; 2]> {
     let mut rows = Vec::new();
     for (key, value) in settings {
         if key != "targets" {
-            rows.push([key.clone(), cell(value)]);
+            rows.push([key.clone(), setting_text(key, value)]);
             continue;
         }
         for target in value.as_array().into_iter().flatten().filter_map(Value::as_object) {
-            let settings = target.iter().filter(|(key, _)| *key != "name");
-            let settings: Vec<String> = settings.map(|(key, value)| format!("{key} {}", cell(value))).collect();
             let name = target.get("name").map(cell).unwrap_or_default();
-            rows.push(["target".to_owned(), format!("{name}: {}", settings.join(", "))]);
+            rows.push(["target".to_owned(), format!("{name}: {}", settings_text(target))]);
         }
     }
     rows
+}
+
+/// Formats the settings of a nested table on one line, without its `name`.
+fn settings_text(settings: &JsonObject) -> String {
+    let settings = settings.iter().filter(|(key, _)| *key != "name");
+    settings.map(|(key, value)| format!("{key} {}", setting_text(key, value))).collect::<Vec<_>>().join(", ")
+}
+
+/// Formats the value of a setting. A whole number is a count, unless the key's suffix is a unit.
+fn setting_text(key: &str, value: &Value) -> String {
+    match value.as_u64() {
+        Some(ms) if key.ends_with("_ms") => duration(ms.saturating_mul(1_000)),
+        Some(percent) if key.ends_with("_percent") => format!("{percent}%"),
+        Some(number) => count(number),
+        None => value.as_object().map_or_else(|| cell(value), settings_text),
+    }
 }
 
 /// Formats a table with one row for each test request.
@@ -120,4 +134,19 @@ pub(super) fn render_test_results(tests: &[TargetTest]) -> String {
         })
     });
     table(&["TARGET", "TEST", "RESULT", "LATENCY", "ERROR"], rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn numbers_are_formatted_in_nested_settings() {
+        let settings = json!({ "max_rpm": 1200, "replicas": { "find": "dns", "keep_ms": 60_000 },
+            "targets": [{ "name": "east", "cached_input_percent": 10, "max_tokens_per_min": 2_000_000 }] });
+        let rows: Vec<String> = setting_rows(settings.as_object().unwrap()).iter().map(|row| row.join(" ")).collect();
+        let target = "target east: cached_input_percent 10%, max_tokens_per_min 2,000,000";
+        assert_eq!(rows, ["max_rpm 1,200", "replicas find dns, keep_ms 60 s", target]);
+    }
 }

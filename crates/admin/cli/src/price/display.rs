@@ -44,6 +44,13 @@ fn dollars(nano_per_1k: u64) -> String {
     format!("${}", decimal(nano_per_1k, 6))
 }
 
+/// Formats nano-USD per thousand tokens as money per million tokens, e.g. `$2.50`. Fractions of a cent are kept, because
+/// a rounded unit price would be wrong.
+pub(super) fn money_per_million(nano_per_1k: u64) -> String {
+    let fraction = format!("{:06}", nano_per_1k % 1_000_000);
+    format!("${}.{:0<2}", base::format::count(nano_per_1k / 1_000_000), fraction.trim_end_matches('0'))
+}
+
 /// Formats the parts of a price other than the three standard prices.
 pub(super) fn extra_prices(price: &ModelPrice) -> String {
     let mut parts = Vec::new();
@@ -110,6 +117,12 @@ mod tests {
             (decimal(1, 6), decimal(30_000_000, 6), decimal(0, 6)),
             ("0.000001".into(), "30".into(), "0".into())
         );
+    }
+
+    #[test]
+    fn a_price_as_money_has_cents_and_is_not_rounded() {
+        let amounts = [0, 75_000, 2_500_000, 1_200_000_000];
+        assert_eq!(amounts.map(money_per_million), ["$0.00", "$0.075", "$2.50", "$1,200.00"]);
     }
 
     #[test]
