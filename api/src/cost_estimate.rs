@@ -278,7 +278,13 @@ fn has_hard_quota<'a>(tenants: impl Iterator<Item = &'a TenantLimits>, which: im
 fn cap_to_request_limit(caller: &Caller, prompt: u64, output_max: u64, choices: u64) -> Result<u64, Error> {
     let Some(most) = caller.request_tokens_max else { return Ok(output_max) };
     match most.saturating_sub(prompt) / choices.max(1) {
-        0 => Err(Rejection::NeverFits { dimension: Dimension::Tokens, most, of: LimitOwner::UncheckedKeys }.into()),
+        0 => Err(Rejection::NeverFits {
+            dimension: Dimension::Tokens,
+            most,
+            of: LimitOwner::UncheckedKeys,
+            oversize: None,
+        }
+        .into()),
         left => Ok(output_max.min(left)),
     }
 }

@@ -153,7 +153,9 @@ async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -
     let wanted: BTreeSet<String> = off_reactor(&body, items::references).await?.into_iter().collect();
     let responses: BTreeSet<String> = wanted.iter().filter_map(|id| items::response_id(id)).collect();
     if responses.len() > DEPTH_MAX {
-        let message = format!("The request refers to items of more than {DEPTH_MAX} responses. Refer to fewer items.");
+        let message = format!(
+            "`input` references items from more than {DEPTH_MAX} stored responses. Remove some item references."
+        );
         return Err(Error::invalid("input", message));
     }
     let mut known = BTreeMap::new();

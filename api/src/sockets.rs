@@ -121,7 +121,8 @@ impl Handshake {
         else {
             return Err(Error::invalid(
                 "Upgrade",
-                "This endpoint requires a WebSocket handshake (version 13, over HTTP/1.1).",
+                "This endpoint accepts only WebSocket connections. Connect with a WebSocket client (protocol version 13, \
+                 over HTTP/1.1).",
             ));
         };
         let offered = head.headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());

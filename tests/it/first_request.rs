@@ -36,13 +36,12 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
         .unwrap();
     let long = "x".repeat(1_500);
 
-    for (field, too_large, unit) in [
-        ("tpm", uncapped("m", &long), "100 tokens"),
-        ("input_tpm", uncapped("m", &long), "100 input tokens"),
-        ("output_tpm", chat_body("m", "hi", 101), "100 output tokens"),
+    for (field, too_large, size, unit) in [
+        ("tpm", uncapped("m", &long), "about ", "tokens"),
+        ("input_tpm", uncapped("m", &long), "about ", "input tokens"),
+        ("output_tpm", chat_body("m", "hi", 101), "101 ", "output tokens"),
     ] {
-        let key = format!("API key \"key-{field}\"");
-        for (scope, owner) in [("key", key.as_str()), ("user", "your user account"), ("team", "your team")] {
+        for (scope, owner) in [("key", "API key"), ("user", "user"), ("team", "team")] {
             let name = format!("{scope}-{field}");
             let limited = json!({ "name": name, field: 100 });
             let client = if scope == "key" {
@@ -53,7 +52,9 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
                 assert!(status < 300, "{made}");
                 client_with(&app, json!({ "name": name, scope: name })).await
             };
-            assert_too_large(&client.chat(&too_large).await.unwrap(), &format!("{owner}, which allows at most {unit}"));
+            let rejected = client.chat(&too_large).await.unwrap();
+            assert_too_large(&rejected, &format!("{owner} \"{name}\". The request needs {size}"));
+            assert_too_large(&rejected, &format!("but the limit is 100 {unit} per minute."));
             for _ in 0..2 {
                 assert_eq!(client.chat(&uncapped("m", "hi")).await.unwrap().status, 200, "{name}");
             }

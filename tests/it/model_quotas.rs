@@ -29,7 +29,10 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     assert_eq!(all.iter().filter(|reply| reply.status == 200).count(), 5);
     let refused = ask(1, "best").await;
     let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
-    assert!(message.contains("Your team (on model \"best\") has exhausted its monthly budget of $5.00"), "{refused:?}");
+    assert!(
+        message.contains("Team \"core\" (on model \"best\") has exhausted its monthly budget of $5.00"),
+        "{refused:?}"
+    );
     assert_eq!(ask(2, "cheap").await.status, 200);
     assert_eq!(done(node, &["usage", "verify"]).await["agree"], true);
     for args in [&["quota", "show", "team:core"][..], &["quota", "show"], &["me", "--api-key", key]] {

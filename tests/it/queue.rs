@@ -86,7 +86,7 @@ async fn a_request_over_the_burst_is_served_but_over_the_minute_limit_is_rejecte
     assert_eq!((refused.status, refused.error_code().as_str()), (400, "request_exceeds_limit"), "{}", refused.json());
     assert_eq!(refused.header("retry-after"), "");
     let message = refused.json()["error"]["message"].to_string();
-    assert!(message.contains("at most 60,000 tokens") && message.contains("`max_tokens_per_min`"), "{message}");
+    assert!(message.contains("60,000 tokens per minute") && message.contains("`max_tokens_per_min`"), "{message}");
     // Output counts at its typical size, while input counts in full.
     let large = format!("large {}", "x".repeat(2_000));
     assert_eq!(app.client.chat(&sized("m", &large, 2_100)).await.unwrap().status, 200);

@@ -4,9 +4,9 @@
 //! until the rate has paid for it. Quotas and budgets reserve the same amounts as before.
 
 use super::RoutedRequest;
-use engine::admission::{LimitOwner, Rejection};
+use engine::admission::{LimitOwner, Oversize, Rejection};
 use engine::app::App;
-use ledger::model::{Dimension, Spend};
+use ledger::model::{BucketLimit, Dimension, Spend};
 
 /// A lowered estimate is at most the limit divided by this. With the whole limit, each request would need a full bucket, and a caller could not
 /// send two short requests in a row.
@@ -14,22 +14,43 @@ const LIMIT_DIVISOR: u64 = 8;
 
 /// Returns a smaller reservation to try, or `None` if the rejection is not caused by the estimate.
 pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, refusal: &Rejection) -> Option<Spend> {
-    let Rejection::NeverFits { dimension, most, of } = *refusal else { return None };
-    let read = &routed.read;
-    if read.asked.head.output_max.is_some() {
+    let Rejection::NeverFits { dimension, most, of, .. } = *refusal else { return None };
+    if routed.read.asked.head.output_max.is_some() {
         return None;
     }
+    fit_into(spend, dimension, most, rate_limit(app, routed, dimension, of).map_or(most, |limit| limit.burst))
+}
+
+/// Adds the request's size and the per-minute limit to a rejection by a token rate limit that can never admit it.
+pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend, refusal: Rejection) -> Rejection {
+    let Rejection::NeverFits { dimension, most, of, .. } = refusal else { return refusal };
+    let input = spend.tokens.saturating_sub(spend.output_tokens);
+    let (input, output) = match dimension {
+        // Without `max_tokens`, the output estimate is lowered as needed, so only the input can be too large.
+        Dimension::Tokens if routed.read.asked.head.output_max.is_some() => (input, spend.output_tokens),
+        Dimension::Tokens | Dimension::InputTokens => (input, 0),
+        Dimension::OutputTokens => (0, spend.output_tokens),
+        _ => return refusal,
+    };
+    // The limit may have changed since the request read it.
+    let limit =
+        rate_limit(app, routed, dimension, of).filter(|limit| [limit.request_max(), limit.burst].contains(&most));
+    let per_minute = limit.map(|limit| BucketLimit { burst: 0, ..limit }.request_max());
+    let oversize = (input.saturating_add(output) > most).then_some(Oversize { input, output, per_minute });
+    Rejection::NeverFits { dimension, most, of, oversize }
+}
+
+/// Returns the owner's rate limit from memory. For a model, this is the limit of the model or of its target, whichever has the smaller burst.
+fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, of: LimitOwner) -> Option<BucketLimit> {
+    let fit = &routed.read.fit;
     let rate = Dimension::RATES.iter().position(|rate| *rate == dimension)?;
-    let burst = match of {
-        LimitOwner::Caller(scope) => {
-            read.fit.tenants.iter().find(|limits| limits.scope == scope).and_then(|limits| limits.rates()[rate])
-        }
+    match of {
+        LimitOwner::Caller(scope) => fit.tenants.iter().find(|limits| limits.scope == scope)?.rates()[rate],
         LimitOwner::Model | LimitOwner::UncheckedKeys => {
-            let pools = [read.fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(&app.admission));
+            let pools = [fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(&app.admission));
             pools.filter_map(|pool| app.board.limits(&pool)?.rates()[rate]).min_by_key(|limit| limit.burst)
         }
-    };
-    fit_into(spend, dimension, most, burst.map_or(most, |limit| limit.burst))
+    }
 }
 
 /// Lowers the output tokens to a part of `most`. They also stay within the burst, because a reservation above the burst is hardly refunded.

@@ -197,7 +197,10 @@ async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalReques
     let named = move |body: &[u8]| asked.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
     let names = scan_off_reactor(&original.body, named).await?;
     if names.len() > TOOL_MODELS_MAX {
-        let message = format!("The tools name {} models, but at most {TOOL_MODELS_MAX} are allowed.", names.len());
+        let message = format!(
+            "The tools in this request use {} different models, but the limit is {TOOL_MODELS_MAX}. Use fewer models.",
+            names.len()
+        );
         return Err(Error::invalid("tools", message));
     }
     let mut models = Vec::new();

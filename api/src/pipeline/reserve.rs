@@ -17,7 +17,10 @@ pub(super) async fn request_capacity(app: &App, routed: &mut RoutedRequest) -> R
     loop {
         match reserve(app, routed, spend).await {
             Ok(admitted) => return Ok(admitted),
-            Err(refusal) => spend = output_estimate::lower_estimate(app, routed, spend, &refusal).ok_or(refusal)?,
+            Err(refusal) => match output_estimate::lower_estimate(app, routed, spend, &refusal) {
+                Some(lowered) => spend = lowered,
+                None => return Err(output_estimate::with_request_size(app, routed, spend, refusal)),
+            },
         }
     }
 }

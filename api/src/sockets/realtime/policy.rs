@@ -26,8 +26,10 @@ impl Conversation {
         named: &BTreeSet<&str>,
     ) -> Result<(Arc<Caller>, Option<RequestScreen>), Error> {
         if named.len() > EVENT_MODELS_MAX {
-            let message =
-                format!("The event names {} models, but at most {EVENT_MODELS_MAX} are allowed.", named.len());
+            let message = format!(
+                "This event specifies {} different models, but the limit is {EVENT_MODELS_MAX}. Use fewer models.",
+                named.len()
+            );
             return Err(Error::invalid("model", message));
         }
         let caller = self.asker.authenticate(RouteGroup::Audio).await?;

@@ -463,11 +463,9 @@ impl RuleSet {
             let is_built_in = builtin::find(name).is_some();
             match &rule.finds {
                 Detector::BuiltIn if !is_built_in => {
-                    let known = builtin::names().collect::<Vec<_>>().join(", ");
-                    return bad(format!(
-                        "no built-in rule has this name; specify a pattern or word list, or use a built-in rule \
-                         ({known})"
-                    ));
+                    let problem = "no built-in rule has this name. Run `gateway guardrail list` to see the built-in \
+                                   rules. To create a custom rule, specify a pattern or a word list";
+                    return bad(problem.to_owned());
                 }
                 Detector::BuiltIn => {}
                 _ if is_built_in => {

@@ -56,7 +56,9 @@ impl BatchApiRequest {
         let limit = self.parameter("limit").map_or(Some(usual), |limit| limit.parse().ok());
         let limit = limit.filter(|limit| (1..=most).contains(limit));
         let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be between 1 and {most}.")))?;
-        let wrong = || Error::invalid(after, format!("`{after}` must be the ID of an item in this list."));
+        let wrong = || {
+            Error::invalid(after, format!("`{after}` is not a valid ID. Use an ID from the previous page of results."))
+        };
         let after = self.parameter(after).map(|id| id_of(id).ok_or_else(wrong)).transpose()?;
         Ok(Page { after, is_ascending: false, most: limit + 1 })
     }
@@ -86,7 +88,7 @@ impl BatchApiRequest {
         let BatchContext { app, config, store, .. } = &*self.shared;
         if !app.admission.has_release(3) {
             return Err(Error::BatchesUnavailable {
-                why: "an administrator must first finalize the cluster upgrade with `gateway cluster upgrade finalize`",
+                why: "an administrator has not yet completed the cluster upgrade with `gateway cluster upgrade finalize`",
             });
         }
         if store.bytes_used_by(self.caller.key_id, now()).await.map_err(database_error)?

@@ -216,10 +216,14 @@ async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
     let problem = short.map(|((scope, money), rest)| {
         let totals = &batch.progress.totals;
         let whose = match scope.kind {
-            ScopeKind::Key => "your API key",
-            ScopeKind::User => "your user account",
-            ScopeKind::Team => "your team",
-            ScopeKind::Session => "its session",
+            ScopeKind::Key => "your API key".to_owned(),
+            ScopeKind::User => {
+                caller.user_name().map_or_else(|| "your user account".to_owned(), |name| format!("user \"{name}\""))
+            }
+            ScopeKind::Team => {
+                caller.team_name().map_or_else(|| "your team".to_owned(), |name| format!("team \"{name}\""))
+            }
+            ScopeKind::Session => "its session".to_owned(),
         };
         let message = format!(
             "This batch would cost about {}, but the budget of {whose} has only {} left for it. Results are \

@@ -41,7 +41,10 @@ pub(crate) async fn prepare(
     if text(TAG_HEADER).is_some_and(|tag| read_tag(&tag).is_err()) {
         return Err(Error::invalid(
             "X-Tokligence-Tag",
-            "The X-Tokligence-Tag header must be short, printable UTF-8 text.",
+            format!(
+                "The X-Tokligence-Tag header must be printable UTF-8 text of at most {} characters.",
+                store::identity::TAG_CHARS_MAX
+            ),
         ));
     }
     let BatchParams { parent_session, budget_nano_usd, tokens, .. } = RequestedSession::read_batch_terms(headers)?;
@@ -116,7 +119,7 @@ pub(crate) async fn complete(
     let session = admission.batch_session(&asked.caller, &batch).await?;
     if session.is_none() && batch.terms.budget_nano_usd.or(batch.terms.tokens).is_some() {
         let why = "Batches cannot have a budget because `scheduling.enabled` is false on this gateway. Remove the \
-            budget and token limit headers.";
+            X-Tokligence-Session-Budget-Usd and X-Tokligence-Session-Tokens headers.";
         return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", why));
     }
     let mut tenants = crate::work::tenants(&shared.app, &asked.caller, &batch.model).to_vec();

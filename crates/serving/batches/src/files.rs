@@ -107,7 +107,7 @@ pub(crate) fn file_retention_us(
 ) -> Result<u64, Error> {
     let wished = seconds.map_or(u64::MAX, |seconds| seconds.saturating_mul(SECOND_US));
     if wished < HOUR_US {
-        return Err(Error::invalid(member, format!("`{member}.seconds` must be at least 3600.")));
+        return Err(Error::invalid(member, format!("`{member}.seconds` must be at least 3600 (one hour).")));
     }
     Ok(wished.min(asked.shared.retention_us()))
 }

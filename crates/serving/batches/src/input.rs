@@ -243,12 +243,19 @@ impl InputReader {
         let missing =
             |name| ("missing_required_parameter", Some(name), format!("Missing required parameter: '{name}'."));
         let no_json = |why: &str| {
-            ("invalid_json_line", None, format!("Each line must be a single JSON object: {}.", truncate_input(why)))
+            let message = format!(
+                "This line is not a valid request ({}). Each line must contain one complete JSON object.",
+                truncate_input(why)
+            );
+            ("invalid_json_line", None, message)
         };
         if !line.trim_ascii_start().starts_with(b"{") {
-            return Err(no_json("this line does not start with `{`"));
+            return Err(no_json("it does not start with `{`"));
         }
-        let written: InputLine<'_> = serde_json::from_slice(line).map_err(|cause| no_json(&cause.to_string()))?;
+        let written: InputLine<'_> = serde_json::from_slice(line).map_err(|cause| {
+            // The parser sees only this line, so its own line number would contradict the line number in the file.
+            no_json(&cause.to_string().replace(" at line 1 column ", " at column "))
+        })?;
         let custom_id = written.custom_id.filter(|id| !id.is_empty()).ok_or_else(|| missing("custom_id"))?;
         if custom_id.len() > CUSTOM_ID_MAX {
             return Err((

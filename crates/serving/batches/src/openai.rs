@@ -45,9 +45,12 @@ pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Respon
     let input_file_id = wanted.input_file_id.ok_or_else(|| missing("input_file_id"))?;
     let endpoint = wanted.endpoint.ok_or_else(|| missing("endpoint"))?;
     let route = input::route(&endpoint).ok_or_else(|| {
-        let known =
-            "/v1/chat/completions, /v1/responses, /v1/embeddings, or another endpoint with JSON requests and responses";
-        Error::invalid("endpoint", format!("`endpoint` must be {known}."))
+        let message = format!(
+            "Batches do not support the endpoint \"{}\". Set `endpoint` to a supported path, such as \
+             /v1/chat/completions, /v1/responses or /v1/embeddings.",
+            truncate_input(&endpoint)
+        );
+        Error::invalid("endpoint", message)
     })?;
     let window = wanted.completion_window.unwrap_or_else(|| "24h".to_owned());
     let window_us = humantime::parse_duration(&window).ok().and_then(|window| u64::try_from(window.as_micros()).ok());

@@ -21,7 +21,7 @@ pub use renewal::ExpiredAdmission;
 pub use sessions::Session;
 pub use start::{NodeLedger, Options, PoolSeed, StartError};
 
-pub use crate::rejection::{LimitOwner, Rejection, Shortfall};
+pub use crate::rejection::{LimitOwner, Oversize, Rejection, Shortfall};
 use base::clock;
 use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};
@@ -270,7 +270,9 @@ impl Admission {
                 ticket,
                 None,
             ))),
-            Decision::Never { dimension, most } => Err(Rejection::NeverFits { dimension, most, of: LimitOwner::Model }),
+            Decision::Never { dimension, most } => {
+                Err(Rejection::NeverFits { dimension, most, of: LimitOwner::Model, oversize: None })
+            }
             Decision::NoPool | Decision::Wait(_) => Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) }),
         }
     }
@@ -297,7 +299,9 @@ async fn wait(
         Ok(None) => {
             let limit = shared.lock().holder.exceeded_limit(request);
             return Err(match limit {
-                Some((dimension, most)) => Rejection::NeverFits { dimension, most, of: LimitOwner::Model },
+                Some((dimension, most)) => {
+                    Rejection::NeverFits { dimension, most, of: LimitOwner::Model, oversize: None }
+                }
                 None => Rejection::Unavailable { retry_after: Duration::from_secs(1) },
             });
         }

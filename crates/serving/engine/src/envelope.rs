@@ -388,13 +388,22 @@ mod tests {
 
     #[test]
     fn an_oversized_request_error_names_the_setting_that_would_admit_it() {
-        let error =
-            Error::Refused(Rejection::NeverFits { dimension: Dimension::Tokens, most: 30_000, of: LimitOwner::Model });
+        let error = Error::Refused(Rejection::NeverFits {
+            dimension: Dimension::Tokens,
+            most: 30_000,
+            of: LimitOwner::Model,
+            oversize: None,
+        });
         assert_eq!(classify(&error).code, Some("request_exceeds_limit"));
         let message = error.to_string();
         assert!(message.contains("30,000") && message.contains("`max_tokens_per_min`"), "{message}");
         // No API key setting helps while the key cannot be looked up.
-        let error = Rejection::NeverFits { dimension: Dimension::Tokens, most: 100, of: LimitOwner::UncheckedKeys };
+        let error = Rejection::NeverFits {
+            dimension: Dimension::Tokens,
+            most: 100,
+            of: LimitOwner::UncheckedKeys,
+            oversize: None,
+        };
         let message = Error::Refused(error).to_string();
         assert!(message.contains("cannot verify API keys") && !message.contains('`'), "{message}");
     }

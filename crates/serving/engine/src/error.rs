@@ -67,10 +67,7 @@ pub enum Error {
         model: String,
     },
     /// None of the model's targets runs in a region that the API key's team allows.
-    #[error(
-        "Your team is restricted to specific regions ({regions}), and this model is not available there. Use \
-         another model."
-    )]
+    #[error("{}", outside_regions(regions, &Subject::default()))]
     OutsideRegions {
         /// The team's allowed regions.
         regions: String,
@@ -86,7 +83,7 @@ pub enum Error {
     /// The client's address is not on the key's IP allow-lists.
     #[error(
         "This API key cannot be used from {address}. Connect from an allowed network, or ask an administrator to \
-         change `allowed_ips`."
+         add this address to the IP allowlist (`allowed_ips`)."
     )]
     AddressNotAllowed {
         /// The client's address, behind trusted proxies.
@@ -116,7 +113,8 @@ pub enum Error {
     },
     /// None of the model's targets supports this endpoint type.
     #[error(
-        "The provider of model \"{}\" does not support {kind}. Use a model with an OpenAI-compatible provider.",
+        "The provider of model \"{}\" does not support this endpoint ({kind}). Use a model from a provider with \
+         an OpenAI-compatible API.",
         truncate_input(model)
     )]
     NoSuchKind {
@@ -159,7 +157,7 @@ pub enum Error {
         id: String,
     },
     /// Files and batches are unavailable.
-    #[error("Files and batches are temporarily unavailable: {why}.")]
+    #[error("Files and batches are temporarily unavailable because {why}. Try again later.")]
     BatchesUnavailable {
         /// The component that is failing.
         why: &'static str,
@@ -204,7 +202,10 @@ pub enum Error {
         path: String,
     },
     /// The route does not support this HTTP method.
-    #[error("This endpoint does not support the {} method.", truncate_input(method))]
+    #[error(
+        "This endpoint does not support the {} method. Check the HTTP method and the path.",
+        truncate_input(method)
+    )]
     MethodNotAllowed {
         /// The request's method.
         method: String,
@@ -337,16 +338,16 @@ pub enum Error {
         why: String,
     },
     /// A buyer's pass or request signature is not valid for this gateway.
-    #[error("The marketplace pass was rejected: {}.", why.trim_end_matches('.'))]
+    #[error("The marketplace pass was rejected. {}.", capitalize(why.trim_end_matches('.')))]
     BadPass {
         /// The reason why the pass was rejected.
         why: String,
     },
     /// A buyer's pass has reached its spending limit.
-    #[error("This marketplace pass has reached its spending limit. Run supplier discovery again to get a new pass.")]
+    #[error("This marketplace pass has reached its spending limit. Request a new pass from the marketplace.")]
     PassSpent,
     /// A buyer's response was cut off because one of the gateway's own requests needs the capacity.
-    #[error("The marketplace supplier reclaimed this capacity for its own requests. Try again with another supplier.")]
+    #[error("The marketplace supplier stopped this request because it needs the capacity itself. Try again.")]
     TakenBack,
     /// The gateway has hit an internal bug.
     #[error(
@@ -374,8 +375,8 @@ impl Error {
     pub(crate) fn describe(&self, subject: &Subject<'_>) -> String {
         match self {
             Self::Refused(refusal) => rejection_message(refusal, subject),
-            Self::OutsideRegions { .. }
-            | Self::UpstreamBusy { .. }
+            Self::OutsideRegions { regions } => outside_regions(regions, subject),
+            Self::UpstreamBusy { .. }
             | Self::UpstreamWithoutCredit
             | Self::CircuitOpen { .. }
             | Self::UpstreamKey
@@ -449,6 +450,14 @@ pub(crate) fn capitalize(text: &str) -> String {
         first.make_ascii_uppercase();
     }
     text
+}
+
+fn outside_regions(regions: &str, subject: &Subject<'_>) -> String {
+    format!(
+        "{} is restricted to specific regions ({regions}), and {} is not available there. Use another model.",
+        capitalize(&subject.team()),
+        subject.model()
+    )
 }
 
 fn no_memory_message(is_of_key: bool) -> &'static str {

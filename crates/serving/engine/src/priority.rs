@@ -1,9 +1,9 @@
 //! Determines a request's priority and maximum queue time from its API key, its headers and OpenAI's `service_tier`.
 //! The priority never exceeds what the key allows.
 
-use crate::error::Error;
+use crate::error::{Error, truncate_input};
 use dialects::chat::RequestedTier;
-use gateway_config::Scheduling;
+use gateway_config::{Scheduling, nearest};
 use http::{HeaderMap, HeaderName};
 use ledger::model::{Priority, Scope, ScopeKind, TimedKind, TimedSubject, TimedValue};
 use ledger::state::TimeRules;
@@ -98,8 +98,8 @@ pub fn choose(
     service: RequestedTier,
     priorities: Priorities,
 ) -> Result<Priority, Error> {
-    let asked = requested_priority(headers)?;
     let last = priorities.levels.saturating_sub(1);
+    let asked = requested_priority(headers, last)?;
     if let Some(only) = priorities.only {
         return Ok(only.min(Priority(last)));
     }
@@ -127,12 +127,23 @@ pub fn max_wait(headers: &HeaderMap, usual: Duration, most: Duration) -> Result<
     millis.map(|millis| Duration::from_millis(millis).min(most)).ok_or_else(|| Error::invalid(TIMEOUT_HEADER, problem))
 }
 
-fn requested_priority(headers: &HeaderMap) -> Result<Option<u8>, Error> {
+/// Reads the priority header. `last` is the lowest configured priority, which ends the range that an error recommends.
+fn requested_priority(headers: &HeaderMap, last: u8) -> Result<Option<u8>, Error> {
     let Some(value) = headers.get(const { HeaderName::from_static(HEADER) }) else { return Ok(None) };
     // A header value that is not text is treated as an invalid priority.
-    let asked = priority_names::parse(value.to_str().unwrap_or_default(), HEADER_VALUE_MAX);
-    let wrong = |problem| Error::invalid(HEADER, format!("The X-Tokligence-Priority header {problem}."));
-    asked.map(|priority| Some(priority.0)).map_err(wrong)
+    let text = value.to_str().unwrap_or_default();
+    priority_names::parse(text, HEADER_VALUE_MAX).map(|priority| Some(priority.0)).map_err(|_| {
+        let names = match nearest(&text.to_ascii_lowercase(), priority_names::NAMES.into_iter()) {
+            Some(name) => format!("a name such as `{name}`"),
+            None => format!("one of these names: {}", priority_names::NAMES.join(", ")),
+        };
+        let message = format!(
+            "The X-Tokligence-Priority header has the invalid value \"{}\". Use a number from 0 (highest) to {last} \
+             (lowest), or {names}.",
+            truncate_input(text)
+        );
+        Error::invalid(HEADER, message)
+    })
 }
 
 #[cfg(test)]
@@ -228,7 +239,10 @@ mod tests {
         for bad in ["", "-1", "hihg", "1.5", "256", "32"] {
             let mut headers = HeaderMap::new();
             headers.insert(HEADER, HeaderValue::from_static(bad));
-            assert!(choose(&caller(5, 5), None, &headers, RequestedTier::Usual, levels(10)).is_err(), "{bad}");
+            for (count, range) in [(10, "0 (highest) to 9 (lowest)"), (32, "0 (highest) to 31 (lowest)")] {
+                let error = choose(&caller(5, 5), None, &headers, RequestedTier::Usual, levels(count)).unwrap_err();
+                assert!(error.to_string().contains(range), "{bad}: {error}");
+            }
         }
     }
 }

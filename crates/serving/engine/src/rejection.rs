@@ -55,6 +55,8 @@ pub enum Rejection {
         most: u64,
         /// The owner of the limit.
         of: LimitOwner,
+        /// The size of the request and the rate that it exceeds, if known.
+        oversize: Option<Oversize>,
     },
     /// The request's session was stopped, or will have too little left even after its running requests complete.
     SessionEnded {
@@ -79,6 +81,17 @@ pub struct Shortfall {
     pub left: u64,
     /// The amount needed for the prompt plus the shortest useful response.
     pub needed: u64,
+}
+
+/// The tokens of a request that count toward a token rate limit that is too low for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Oversize {
+    /// The estimated input tokens.
+    pub input: u64,
+    /// The tokens that are reserved for the output.
+    pub output: u64,
+    /// The limit in tokens per minute, if known.
+    pub per_minute: Option<u64>,
 }
 
 /// The owner of a limit that a request is too large for.

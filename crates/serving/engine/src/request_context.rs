@@ -160,7 +160,9 @@ impl RequestContext {
         // Marketplace buyers and unverified keys have placeholder names.
         let named = caller.filter(|caller| caller.pass.is_none() && caller.request_tokens_max.is_none());
         let key = named.map(|caller| &*caller.key_name).filter(|name| !name.is_empty());
-        Subject { key, model: self.model.as_deref(), limits }
+        let user = named.and_then(Caller::user_name);
+        let team = named.and_then(Caller::team_name);
+        Subject { key, user, team, model: self.model.as_deref(), limits }
     }
 }
 

@@ -55,9 +55,11 @@ pub struct Caller {
     pub details: CallerDetails,
 }
 
-/// The restrictions whose effect depends on the individual request.
+/// The restrictions whose effect depends on the individual request, and the names for error messages.
 #[derive(Clone, Debug, Default)]
 pub struct CallerDetails {
+    pub(super) user_name: Option<Arc<str>>,
+    pub(super) team_name: Option<Arc<str>>,
     /// The per-model quotas of the key, its user and its team.
     pub(super) of_models: Vec<(ModelPatterns, TenantLimits)>,
     /// The regions to which the key's team is restricted.
@@ -69,6 +71,16 @@ pub struct CallerDetails {
 }
 
 impl Caller {
+    /// Returns the name of the caller's user, if this node knows it.
+    pub fn user_name(&self) -> Option<&str> {
+        self.details.user_name.as_deref()
+    }
+
+    /// Returns the name of the caller's team, if this node knows it.
+    pub fn team_name(&self) -> Option<&str> {
+        self.details.team_name.as_deref()
+    }
+
     /// Returns the limits that apply to a request for the model with these names.
     pub fn tenants_for(&self, names: &[&str]) -> Tenants {
         let groups = self.details.of_models.iter().filter(|(models, _)| names.iter().any(|name| models.allows(name)));

@@ -7,6 +7,7 @@
 use super::breaker::{Breaker, StoreDown};
 use super::cache::{Cache, CacheEpoch};
 use super::lookup_coalescing::QueryBatcher;
+use super::owner_names::OwnerNames;
 use super::record::Record;
 use super::redis::{CachedRecord, Redis};
 use super::report_queue::ReportQueue;
@@ -51,6 +52,7 @@ pub(super) struct Layers {
     pub(super) sql: Breaker,
     pub(super) reports: Arc<ReportQueue>,
     pub(super) asked: RunningQueries,
+    pub(super) names: OwnerNames,
     pub(super) snapshot: RwLock<Arc<Snapshot>>,
     pub(super) snapshot_path: Option<PathBuf>,
     pub(super) verdicts: OnceLock<Arc<dyn LedgerView>>,
@@ -103,16 +105,19 @@ impl Layers {
             return only(Err(LookupError::Revoked));
         }
         if let Some(record) = self.query_redis(hash).await {
-            return only(self.resolve_record(hash, &record, None));
+            return only(self.resolve_record(hash, &self.names.restore(record), None));
         }
         match self.query_sql(hash).await {
             Ok(None) => only(Err(LookupError::Unknown)),
             Ok(Some(KeyMatch { revoked: true, .. })) => only(Err(LookupError::Revoked)),
-            Ok(Some(KeyMatch { record, .. })) => LayerResult {
-                lookup: self.resolve_record(hash, &record, None),
-                promote: Some(record),
-                is_unconfirmed: false,
-            },
+            Ok(Some(KeyMatch { record, .. })) => {
+                self.names.remember(&record);
+                LayerResult {
+                    lookup: self.resolve_record(hash, &record, None),
+                    promote: Some(record),
+                    is_unconfirmed: false,
+                }
+            }
             Err(StoreDown { .. }) => {
                 LayerResult { is_unconfirmed: true, ..only(self.lookup_offline(hash, cache, since)) }
             }
@@ -127,7 +132,7 @@ impl Layers {
         let found = self.snapshot().find(hash);
         let count = if found.is_some() { &self.counts.snapshot_hit } else { &self.counts.snapshot_miss };
         LookupCounts::add(count);
-        let record = found.ok_or(LookupError::StoresDown)?;
+        let record = self.names.restore(found.ok_or(LookupError::StoresDown)?);
         tracing::warn!(
             key = record.prefix,
             "authenticated a key from the local snapshot because the key stores are unavailable"

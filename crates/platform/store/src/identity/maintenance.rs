@@ -125,6 +125,7 @@ async fn refresh(layers: &Layers, covered: &mut SnapshotWatermarks) -> Result<()
         let Some((last, ..)) = page.last() else { break };
         after = Some(*last);
         for (hash, record, previous) in page {
+            layers.names.remember(&record);
             if let Some((previous, until)) = previous.filter(|(_, until)| *until > taken) {
                 let ends = record.expires_at.map_or(until, |at| at.min(until));
                 builder.add(&previous, &Record { expires_at: Some(ends), ..record.clone() });

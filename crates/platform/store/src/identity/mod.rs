@@ -24,6 +24,7 @@ mod lookup_coalescing;
 mod maintenance;
 mod model_quotas;
 mod money;
+mod owner_names;
 mod owners;
 mod payers;
 mod record;
@@ -232,6 +233,7 @@ impl Identity {
                 believed: options.believed,
                 reports: Arc::default(),
                 asked: layers::RunningQueries::default(),
+                names: owner_names::OwnerNames::default(),
             });
             maintenance::start_probes(&options.jobs, &layers);
             if database.is_prepared() {

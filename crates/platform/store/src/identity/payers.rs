@@ -58,12 +58,24 @@ struct Payer {
 
 impl From<Owner> for Payer {
     fn from(owner: Owner) -> Self {
-        let Owner { scope, version, limits, model_quotas, members, regions, allowed_ips, profile_allowed_ips, .. } =
-            owner;
+        let Owner {
+            scope,
+            name,
+            version,
+            limits,
+            model_quotas,
+            members,
+            regions,
+            allowed_ips,
+            profile_allowed_ips,
+            ..
+        } = owner;
         let allowed_ips = [allowed_ips, profile_allowed_ips].into_iter().filter(|list| !list.is_empty()).collect();
         Self {
             limits: OwnerLimits {
                 id: scope.id,
+                // An end user's stored name includes the name of the API key, which end users do not know.
+                name: (!scope.is_end_user()).then(|| name.into()),
                 version,
                 limits,
                 model_quotas,

@@ -67,6 +67,8 @@ pub(super) struct EndUserSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OwnerLimits {
     pub(super) id: [u8; 16],
+    /// The name for error messages. It is not encoded, so a decoded record has none.
+    pub(super) name: Option<Arc<str>>,
     pub(super) version: u64,
     pub(super) limits: Limits,
     pub(super) model_quotas: Vec<ModelQuotas>,
@@ -97,6 +99,8 @@ impl Record {
                 _ => &self.models,
             }),
             details: CallerDetails {
+                user_name: self.user.as_ref().and_then(|user| user.name.clone()),
+                team_name: self.team.as_ref().and_then(|team| team.name.clone()),
                 of_models: self.model_tenants(),
                 regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
                 allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
@@ -369,6 +373,7 @@ impl FieldReader<'_> {
 mod tests {
     use super::*;
     use crate::identity::SoftQuotas;
+    use crate::identity::owner_names::OwnerNames;
     use ledger::model::QuotaWindow;
     use std::collections::BTreeSet;
 
@@ -399,6 +404,25 @@ mod tests {
     }
 
     const HASH: KeyHash = KeyHash([9; 32]);
+
+    #[test]
+    fn owner_names_are_not_stored_and_are_restored_only_for_the_same_owner_and_version() {
+        let mut named = record();
+        named.user.as_mut().unwrap().name = Some("ann".into());
+        named.team.as_mut().unwrap().name = Some("research".into());
+        assert_eq!(named.encode(&HASH), record().encode(&HASH));
+
+        let names = OwnerNames::default();
+        assert_eq!(names.restore(record()), record());
+        names.remember(&named);
+        let caller = names.restore(record()).caller(None);
+        assert_eq!((caller.user_name(), caller.team_name()), (Some("ann"), Some("research")));
+
+        let mut other = record();
+        other.user.as_mut().unwrap().version += 1;
+        other.team.as_mut().unwrap().id = [4; 16];
+        assert_eq!(names.restore(other.clone()), other);
+    }
 
     #[test]
     fn redis_records_from_earlier_builds_are_fully_decoded() {

@@ -294,7 +294,9 @@ impl SharedAdmission {
                 return Rejection::Held { scope, dimension, retry_after: Duration::from_secs(1) };
             }
             Retry::OnRelease | Retry::Ended => Duration::from_secs(1),
-            Retry::Never(most) => return Rejection::NeverFits { dimension, most, of: LimitOwner::Caller(scope) },
+            Retry::Never(most) => {
+                return Rejection::NeverFits { dimension, most, of: LimitOwner::Caller(scope), oversize: None };
+            }
         };
         Rejection::Tenant { scope, dimension, retry_after, most: None, shortfall: None }
     }

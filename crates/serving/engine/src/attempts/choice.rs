@@ -211,7 +211,8 @@ impl Attempts {
         let is_same = target.wire(needs.wire).is_none_or(|wire| wire == needs.wire);
         if !routing_policy.mode.allows(is_same) {
             let message = format!(
-                "No target of this model can serve the request in the current routing mode: {}.",
+                "This model cannot serve requests in this API format. In the gateway's current routing mode, {}. Use \
+                 another API format or another model.",
                 routing_policy.mode.description()
             );
             keep_soonest_retry(&mut self.barred, Error::invalid("model", message));

@@ -1,7 +1,7 @@
 //! The messages for requests that a rate limit, budget, quota or queue rejected.
 
 use super::{capitalize, truncate_input};
-use crate::rejection::{FREE_TIER, LimitOwner, Rejection, Shortfall};
+use crate::rejection::{FREE_TIER, LimitOwner, Oversize, Rejection, Shortfall};
 use base::clock::wall_us;
 use base::format::{self, money, plural};
 use ledger::model::{BucketLimit, Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};
@@ -17,6 +17,8 @@ const QUOTA_EXCEEDED: &str = "You exceeded your current quota.";
 #[derive(Debug, Default)]
 pub struct Subject<'a> {
     pub(crate) key: Option<&'a str>,
+    pub(crate) user: Option<&'a str>,
+    pub(crate) team: Option<&'a str>,
     pub(crate) model: Option<&'a str>,
     /// The limits of the key, user or team that caused the rejection.
     pub(crate) limits: Option<TenantLimits>,
@@ -27,14 +29,20 @@ impl Subject<'_> {
         self.model.map_or_else(|| "this model".to_owned(), |name| format!("model \"{}\"", truncate_input(name)))
     }
 
-    /// Names the owner of a limit, e.g. `API key "ci"` or `your team (on model "gpt-5")`.
+    pub(super) fn team(&self) -> String {
+        self.team.map_or_else(|| "your team".to_owned(), |name| format!("team \"{name}\""))
+    }
+
+    /// Names the owner of a limit, e.g. `API key "ci"` or `team "research" (on model "gpt-5")`.
     fn owner(&self, scope: Scope) -> String {
         let owner = match (scope.kind, self.key) {
             _ if scope == FREE_TIER => "the marketplace free tier (`provider.marketplace.free_tier_limit`)".to_owned(),
             (ScopeKind::Key, Some(name)) => format!("API key \"{}\"", truncate_input(name)),
             (ScopeKind::Key, None) => "this API key".to_owned(),
-            (ScopeKind::User, _) => "your user account".to_owned(),
-            (ScopeKind::Team, _) => "your team".to_owned(),
+            (ScopeKind::User, _) => {
+                self.user.map_or_else(|| "your user account".to_owned(), |name| format!("user \"{name}\""))
+            }
+            (ScopeKind::Team, _) => self.team(),
             (ScopeKind::Session, _) => "this session".to_owned(),
         };
         if scope.is_per_model() { format!("{owner} (on {})", self.model()) } else { owner }
@@ -84,7 +92,7 @@ pub(super) fn rejection_message(refusal: &Rejection, subject: &Subject<'_>) -> S
             rate_limit(dimension, subject.limits.as_ref()),
             retry_in(retry_after)
         ),
-        Rejection::NeverFits { dimension, most, of } => too_large(dimension, most, of, subject),
+        Rejection::NeverFits { dimension, most, of, oversize } => too_large(dimension, most, of, oversize, subject),
         Rejection::UpgradePending => {
             "This API key has a limit that the cluster cannot enforce until its upgrade is finalized. Ask an \
              administrator to run `gateway cluster upgrade finalize`."
@@ -144,7 +152,13 @@ fn bucket_limit(BucketLimit { rate, burst }: BucketLimit, unit: &str) -> String 
 }
 
 /// Returns the message for a request that is larger than a limit can ever admit.
-fn too_large(dimension: Dimension, most: u64, of: LimitOwner, subject: &Subject<'_>) -> String {
+fn too_large(
+    dimension: Dimension,
+    most: u64,
+    of: LimitOwner,
+    oversize: Option<Oversize>,
+    subject: &Subject<'_>,
+) -> String {
     let owner = match of {
         LimitOwner::Caller(scope) => subject.owner(scope),
         LimitOwner::Model => subject.model(),
@@ -158,6 +172,7 @@ fn too_large(dimension: Dimension, most: u64, of: LimitOwner, subject: &Subject<
     };
     let setting = setting(dimension, of != LimitOwner::Model);
     let (unit, fix) = match dimension {
+        Dimension::Tokens if oversize.is_some_and(|size| size.output == 0) => ("token", "Shorten the prompt"),
         Dimension::Tokens => ("token", "Shorten the prompt or lower `max_tokens`"),
         Dimension::InputTokens => ("input token", "Shorten the prompt"),
         Dimension::OutputTokens => ("output token", "Lower `max_tokens`"),
@@ -174,10 +189,29 @@ fn too_large(dimension: Dimension, most: u64, of: LimitOwner, subject: &Subject<
         }
     };
     format!(
-        "The request is too large for the rate limit of {owner}, which allows at most {} in one request. {fix}, or \
-         ask an administrator to raise {setting}.",
-        plural(most, unit)
+        "The request is too large for the rate limit of {owner}. {} {fix}, or ask an administrator to raise {setting}.",
+        compare_with_limit(oversize, most, unit)
     )
+}
+
+/// Returns a sentence that compares a request's size with a token rate limit, which admits `most` in one request.
+fn compare_with_limit(oversize: Option<Oversize>, most: u64, unit: &str) -> String {
+    let per_request = format!("at most {} in one request", plural(most, unit));
+    let Some(Oversize { input, output, per_minute }) = oversize else {
+        return format!("The limit allows {per_request}.");
+    };
+    let total = plural(input.saturating_add(output), unit);
+    let needed = match (input, output) {
+        (0, _) => total,
+        (_, 0) => format!("about {total}"),
+        _ => format!("about {total} ({} for input and {} for output)", format::count(input), format::count(output)),
+    };
+    let limit = match per_minute {
+        Some(rate) if rate == most => format!("is {} per minute", plural(rate, unit)),
+        Some(rate) => format!("is {} per minute, with {per_request}", plural(rate, unit)),
+        None => format!("allows {per_request}"),
+    };
+    format!("The request needs {needed}, but the limit {limit}.")
 }
 
 /// Returns the setting that admits larger requests, either of a model or of a key, user or team.
@@ -334,6 +368,39 @@ mod tests {
         );
         assert!(over_budget(69_219_500, 70_000_000).contains("this request needs slightly more."));
         assert!(over_budget(1, 4_000_000_000).contains("this request alone needs at least $4.00."));
+    }
+
+    #[test]
+    fn a_user_or_team_is_named_if_its_name_is_known() {
+        let named = Subject { user: Some("ann"), team: Some("research"), ..Subject::default() };
+        for (kind, with_name, without_name) in [
+            (ScopeKind::User, "user \"ann\"", "your user account"),
+            (ScopeKind::Team, "team \"research\"", "your team"),
+        ] {
+            assert_eq!(named.owner(Scope { kind, ..KEY }), with_name);
+            assert_eq!(Subject::default().owner(Scope { kind, ..KEY }), without_name);
+        }
+        assert!(!named.owner(FREE_TIER).contains("research"));
+    }
+
+    #[test]
+    fn an_oversized_request_is_compared_with_the_per_minute_limit() {
+        let compared =
+            |input, output, per_minute| compare_with_limit(Some(Oversize { input, output, per_minute }), 300, "token");
+        assert_eq!(
+            compared(1_174, 500, Some(300)),
+            "The request needs about 1,674 tokens (1,174 for input and 500 for output), but the limit is 300 tokens \
+             per minute."
+        );
+        assert_eq!(
+            compared(400, 0, Some(100)),
+            "The request needs about 400 tokens, but the limit is 100 tokens per minute, with at most 300 tokens in \
+             one request."
+        );
+        assert_eq!(
+            compared(0, 400, None),
+            "The request needs 400 tokens, but the limit allows at most 300 tokens in one request."
+        );
     }
 
     #[test]

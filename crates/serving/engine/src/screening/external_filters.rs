@@ -180,7 +180,7 @@ impl Verdicts {
                 let problem = format!(
                     "firewall_blocked: Guardrail \"{rule}\" can check at most {most} characters of new text per \
                      request, and this request has more. Send the text in smaller parts, or ask an administrator to \
-                     raise `--new-characters`."
+                     raise the limit with `gateway guardrail set {rule} --new-characters N`."
                 );
                 return Err(Error::Rule { code: "firewall_blocked", problem });
             }

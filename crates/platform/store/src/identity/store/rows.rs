@@ -256,6 +256,7 @@ fn owner(row: &Row, id: &str, prefix: &str) -> Result<Option<OwnerLimits>, Store
     let version = row.optional_unsigned(&format!("{prefix}version"))?.unwrap_or(0);
     Ok(Some(OwnerLimits {
         id,
+        name: row.optional_text(&format!("{prefix}name"))?.map(Arc::from),
         version,
         limits: limits(row, prefix)?,
         model_quotas: model_quotas(row, prefix)?,

@@ -1,0 +1,48 @@
+//! Remembers the names of users and teams, so that error messages can include them.
+//!
+//! Key records in Redis and in the snapshot contain no such names. A node learns a name whenever it reads one of the
+//! owner's keys from the database, and never queries the database for a name alone.
+
+use super::record::Record;
+use ledger::model::{Scope, ScopeKind};
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("not zero");
+
+/// The most recently used names, each with the version of the user or team that had the name.
+pub(super) struct OwnerNames(Mutex<LruCache<Scope, (u64, Arc<str>)>>);
+
+impl Default for OwnerNames {
+    fn default() -> Self {
+        let mut names = LruCache::unbounded();
+        names.resize(CACHED_MAX);
+        Self(Mutex::new(names))
+    }
+}
+
+impl OwnerNames {
+    /// Stores the names in a record that was read from the database.
+    pub(super) fn remember(&self, record: &Record) {
+        for (kind, owner) in [(ScopeKind::User, &record.user), (ScopeKind::Team, &record.team)] {
+            if let Some(owner) = owner
+                && let Some(name) = &owner.name
+            {
+                self.0.lock().put(Scope { kind, id: owner.id }, (owner.version, Arc::clone(name)));
+            }
+        }
+    }
+
+    /// Adds the known names to a decoded record. A name from another version is skipped, because the owner may have
+    /// been renamed.
+    pub(super) fn restore(&self, mut record: Record) -> Record {
+        for (kind, owner) in [(ScopeKind::User, &mut record.user), (ScopeKind::Team, &mut record.team)] {
+            let Some(owner) = owner else { continue };
+            let known = self.0.lock().get(&Scope { kind, id: owner.id }).cloned();
+            owner.name = known.filter(|(version, _)| *version == owner.version).map(|(_, name)| name);
+        }
+        record
+    }
+}
