@@ -129,7 +129,7 @@ async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
     assert_eq!([ask(&client).await, ask(&client).await], [200, 429]);
     let found = says_first(&app.gateway, "limit_reached").await.to_string();
     assert!(
-        found.contains(r#"Team \"core\" has reached a rate limit"#) && found.contains("gateway quota show team:core"),
+        found.contains(r#"Team \"core\" has reached a rate limit"#) && found.contains("gateway why KEY"),
         "{found}"
     );
 

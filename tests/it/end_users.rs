@@ -171,7 +171,7 @@ async fn a_rejection_distinguishes_an_exhausted_quota_from_an_oversized_request(
     let said = told(&plain, 100).await;
     assert!(
         said.contains(
-            "has $0.40 left of its monthly budget of $2.00, but this request needs at least $1.00. The budget resets"
+            "has $0.40 left of the monthly budget of $2.00, but this request needs at least $1.00. The budget resets"
         ),
         "{said}"
     );

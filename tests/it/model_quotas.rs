@@ -30,7 +30,7 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     let refused = ask(1, "best").await;
     let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
     assert!(
-        message.contains("Team \"core\" (on model \"best\") has exhausted its monthly budget of $5.00"),
+        message.contains("Team \"core\" (on model \"best\") has exhausted the monthly budget of $5.00"),
         "{refused:?}"
     );
     assert_eq!(ask(2, "cheap").await.status, 200);

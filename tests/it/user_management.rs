@@ -51,7 +51,7 @@ async fn the_cli_manages_users_and_keys_with_correct_exit_codes() {
     let changed = done(&app, &["key", "update", "app", "--tier", "partner", "--rps", "none"]).await;
     assert_eq!((&changed["priority"], &changed["rps"], &changed["version"]), (&3.into(), &0.into(), &2.into()));
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().header("x-tokligence-tier"), "partner");
-    fails(&app, &["key", "update", "app", "--if-version", "1", "--rps", "3"], 6, "is now at version 2").await;
+    fails(&app, &["key", "update", "app", "--if-version", "1", "--rps", "3"], 6, "settings (version 2)").await;
     let rotated = done(&app, &["key", "rotate", "app", "--overlap", "1h"]).await;
     let renewed = app.client.with_key(rotated["key"].as_str().unwrap());
     for client in [&client, &renewed] {

@@ -35,7 +35,8 @@ pub(super) enum ClusterCommand {
     Status,
     /// List the cluster's members.
     Members,
-    /// Add a node to the cluster as a non-voting member. Start the node with `cluster.join = true` first.
+    /// Add a node to the cluster as a non-voting member. First start the new node with `cluster.join = true` in its
+    /// configuration file.
     #[command(after_help = "Examples:\n  gateway cluster add 4 10.0.0.4:7081")]
     Add {
         /// ID of the new node. Choose an ID that has never been used in this cluster.
@@ -73,7 +74,8 @@ pub(super) enum ClusterCommand {
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::duration::parse)]
         wait: Duration,
     },
-    /// Immediately release the capacity reserved by a failed node. The command fails if the node is still responding.
+    /// Immediately release the rate limit and concurrency capacity reserved by a failed node, so that other nodes can
+    /// use it. The command fails if the node is still responding.
     Fence {
         /// Node ID.
         id: u64,

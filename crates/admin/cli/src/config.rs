@@ -122,7 +122,7 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeRe
     };
     let text = crate::sheet::decode(&bytes).map_err(unreadable)?;
     let invalid = |why: String| {
-        Failure::Refused(format!("Invalid settings in {}: {}.", file.display(), why.trim_end().trim_end_matches('.')))
+        Failure::Refused(format!("Cannot use {}: {}.", file.display(), why.trim_end().trim_end_matches('.')))
     };
     let wanted = read(&text).map_err(invalid)?;
     let client = &context.client;
@@ -207,8 +207,9 @@ fn read(text: &str) -> Result<DesiredState, String> {
     match others.is_empty() {
         true => Ok(DesiredState { models, aliases, parts }),
         false => Err(format!(
-            "`{}` is not a section that this command can apply. Compare its spelling with the output of \
-             `gateway config export`. Node settings belong in each node's configuration file",
+            "`{}` is not a section that this command can apply. Only the cluster-wide sections that \
+             `gateway config export` prints are supported. To change a node's own settings, edit that node's \
+             configuration file",
             others.join("`, `")
         )),
     }

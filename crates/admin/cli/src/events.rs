@@ -32,7 +32,8 @@ pub(super) enum EventsCommand {
         /// Number of recent log entries to show before streaming new events.
         #[arg(long, value_name = "N", default_value_t = 10, conflicts_with = "from")]
         last: u64,
-        /// Comma-separated list of operation types to show, e.g. set_pool,revoke.
+        /// Show only these event types, as a comma-separated list of the names in this command's output, e.g.
+        /// set_pool,revoke.
         #[arg(long, value_name = "OPERATIONS", value_delimiter = ',')]
         only: Vec<String>,
         /// Exit at the end of the log instead of waiting for new events.

@@ -29,7 +29,7 @@ pub(super) enum FirewallCommand {
                             gateway guardrail set email redact --team support\n  \
                             gateway guardrail set codenames enforce --words codenames.txt")]
     Set(Box<set::SetArgs>),
-    /// Delete a custom rule, or reset a built-in rule to its default.
+    /// Delete a custom rule, or reset a built-in rule to its default (disabled).
     #[command(alias = "remove")]
     Delete {
         /// Rule name, or `all` for every rule.
@@ -61,22 +61,24 @@ pub(super) enum FirewallCommand {
     CodingAgent {
         #[command(flatten)]
         scope: Scope,
-        /// Disable coding agent mode for this API key, team or model.
+        /// Disable coding agent mode (which keeps redaction from corrupting the files that an agent writes) for this
+        /// API key, team or model.
         #[arg(long)]
         off: bool,
     },
     /// Change settings that apply to all guardrail rules.
     Settings {
         /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images
-        /// and PDFs. This setting applies only when a rule is in `enforce` mode.
+        /// and PDFs. Applies only when a rule is set to block requests (`enforce` mode).
         #[arg(long, value_parser = ["pass", "refuse"])]
         unreadable: Option<String>,
-        /// Name of a tool to trust with sensitive data. Calls to a trusted tool contain the original secrets, card
-        /// numbers and national IDs instead of placeholders. Can be repeated. Replaces the existing list of trusted
-        /// tools.
+        /// Name of a tool (a function that the model can call) to trust with redacted data. When the model calls this
+        /// tool, the gateway restores the original secrets, card numbers and national IDs in the arguments. Can be
+        /// repeated. Replaces the existing list of trusted tools.
         #[arg(long = "trust-tool", value_name = "TOOL")]
         trusted_tools: Vec<String>,
-        /// Clear the list of trusted tools.
+        /// Clear the list of trusted tools (functions that receive the original values of redacted secrets when the
+        /// model calls them).
         #[arg(long, conflicts_with = "trusted_tools")]
         trust_none: bool,
     },

@@ -22,11 +22,13 @@ pub(super) struct ImpactArgs {
     limit: String,
     #[command(flatten)]
     time: TimeRangeArgs,
-    /// Refund only the requests made with this API key.
+    /// Limit the refund to requests made with this API key. The report still lists all keys, and nothing is refunded
+    /// unless you also pass --refund.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Refund the usage of the matching requests to budgets and quotas. A budget or quota is skipped if it has reset
-    /// since the request was made. Each request can be refunded only once. Refunds do not change usage reports.
+    /// Credit the cost and tokens of the reported requests back to the budgets and quotas that they counted toward. A
+    /// budget or quota is skipped if it has reset since the request was made. Each request can be refunded only once.
+    /// Refunds do not change usage reports.
     #[arg(long = "refund", alias = "repair")]
     repair: bool,
 }

@@ -141,8 +141,8 @@ struct GlobalArgs {
     /// Skip the confirmation prompt.
     #[arg(long, global = true, hide = true)]
     yes: bool,
-    /// Text to enter at the confirmation prompt, so that the prompt is skipped. For example, pass the name of the
-    /// resource to delete.
+    /// Answer the confirmation prompt in advance. Pass the text that the prompt would ask you to type, e.g. the name of
+    /// the resource to delete.
     #[arg(long, global = true, hide = true, value_name = "VALUE", conflicts_with = "yes")]
     confirm: Option<String>,
 }
@@ -218,7 +218,7 @@ enum TopLevelCommand {
         #[command(subcommand)]
         run: session::SessionCommand,
     },
-    /// Create and manage batch jobs that run on spare capacity.
+    /// Create and manage batch jobs (large sets of requests that run in the background on spare model capacity).
     Batch(batch::BatchArgs),
     /// Manage guardrails such as PII redaction and prompt injection detection.
     #[command(alias = "firewall")]
@@ -275,7 +275,7 @@ enum TopLevelCommand {
     Preview(preview::PreviewArgs),
     /// Recommend limit changes based on recent traffic.
     Advise(time_range::TimeRangeArgs),
-    /// Show which API keys a limit affected, and refund their usage.
+    /// Show which API keys had requests rejected or delayed by a limit, and optionally refund their usage.
     #[command(alias = "damage")]
     Impact(impact::ImpactArgs),
     /// Show the audit log, newest first.

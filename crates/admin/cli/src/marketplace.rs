@@ -21,10 +21,10 @@ pub(super) enum MarketplaceCommand {
         /// Accept this version of the terms without a prompt, e.g. in a script.
         #[arg(long, value_name = "VERSION")]
         accept_terms: Option<String>,
-        /// Enable buying only.
+        /// Enable only buying model capacity from other suppliers, not selling.
         #[arg(long, conflicts_with = "sell")]
         buy: bool,
-        /// Enable selling only.
+        /// Enable only selling your spare model capacity, not buying.
         #[arg(long)]
         sell: bool,
         /// Email address to register with, if this gateway does not have a marketplace account yet. Not required if the
@@ -34,7 +34,8 @@ pub(super) enum MarketplaceCommand {
         /// Public name for the new marketplace account, e.g. the name of your department.
         #[arg(long)]
         name: Option<String>,
-        /// ID of the new marketplace account to verify with --code.
+        /// ID of the marketplace account that you just registered. Pass it together with the emailed verification code
+        /// (--code).
         #[arg(long, value_name = "ID", requires = "code")]
         account: Option<String>,
         /// Verification code that was sent to your email address.
@@ -80,7 +81,7 @@ pub(super) enum MarketplaceCommand {
         /// Price in US dollars per million output tokens.
         #[arg(long = "output-price", alias = "output-usd-per-million", value_name = "USD")]
         output_usd_per_million: String,
-        /// Maximum percentage of the model's limits that all buyers combined can use.
+        /// Maximum percentage of the model's rate and concurrency limits that all buyers combined can use.
         #[arg(long, value_name = "PERCENT", default_value_t = 50)]
         share: u8,
         /// Region in which the model runs.

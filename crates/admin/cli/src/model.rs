@@ -58,7 +58,8 @@ pub(super) enum ModelCommand {
         #[command(flatten)]
         settings: ModelArgs,
     },
-    /// Update a model. Only the settings that you specify are changed.
+    /// Update a model. Only the settings that you specify are changed, except that new prices replace all of the
+    /// model's previous prices.
     #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
     Update {
         /// Model name or wildcard pattern.
@@ -121,8 +122,7 @@ pub(super) enum ModelCommand {
 pub(super) struct ModelArgs {
     #[command(flatten)]
     upstream: UpstreamArgs,
-    /// Price in USD per million input tokens, e.g. 2.5. Setting this option replaces all of the model's existing
-    /// prices.
+    /// Price in USD per million input tokens, e.g. 2.5. Requires --output-price.
     #[arg(long, value_name = "USD", value_parser = parse_token_price, requires = "output_price", help_heading = PRICE_HEADING)]
     input_price: Option<u64>,
     /// Price in USD per million output tokens, e.g. 10.
@@ -135,10 +135,11 @@ pub(super) struct ModelArgs {
     /// fallbacks.
     #[arg(long, value_name = "MODELS", value_delimiter = ',')]
     fallback: Option<Vec<String>>,
-    /// Override a model of the same name in the configuration file.
+    /// Apply the change even if the model is defined in the configuration file. The change takes precedence over the
+    /// file, which is not edited.
     #[arg(long)]
     over_file: bool,
-    /// Skip the connection test.
+    /// Save the change without first sending a test request to the provider.
     #[arg(long)]
     untested: bool,
 }
@@ -194,8 +195,8 @@ pub(super) struct UpstreamArgs {
     /// Maximum concurrent requests. 0 means unlimited.
     #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = LIMITS_HEADING)]
     concurrency: Option<u64>,
-    /// Set any other `[provider.local.NAME]` setting, e.g. `max_context_length=200000`. Pass an empty value to reset
-    /// the setting. Can be repeated.
+    /// Set any other model setting from the configuration file's `[provider.local.NAME]` section, e.g.
+    /// `max_context_length=200000`. Pass an empty value to reset the setting. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, Value)>,
 }
@@ -428,7 +429,8 @@ pub(super) enum AliasCommand {
         alias: String,
         /// Model that the alias points to.
         model: String,
-        /// Override an alias of the same name in the configuration file.
+        /// Set the alias even if it is defined in the configuration file. The new alias takes precedence over the file,
+        /// which is not edited.
         #[arg(long)]
         over_file: bool,
     },

@@ -22,13 +22,13 @@ pub(super) enum PoolCommand {
     List,
     /// Show the effective limits of a model or target (provider endpoint), and where each limit is set.
     Show {
-        /// Model name, wildcard pattern, or MODEL@TARGET.
+        /// Model name or wildcard pattern. For a single target (provider endpoint) of a model, use MODEL@TARGET.
         model: String,
     },
     /// Update a model's limits. Only the limits that you specify are changed. Set a limit to 0 to remove it.
     #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
     Update {
-        /// Model name, wildcard pattern, or MODEL@TARGET.
+        /// Model name or wildcard pattern. For a single target (provider endpoint) of a model, use MODEL@TARGET.
         model: String,
         #[command(flatten)]
         limits: Limits,
@@ -36,7 +36,7 @@ pub(super) enum PoolCommand {
     /// Remove all limits from a model.
     #[command(alias = "rm")]
     Delete {
-        /// Model name, wildcard pattern, or MODEL@TARGET.
+        /// Model name or wildcard pattern. For a single target (provider endpoint) of a model, use MODEL@TARGET.
         model: String,
     },
 }
@@ -53,8 +53,8 @@ pub(super) struct Limits {
     /// Maximum concurrent requests.
     #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
     concurrency: Option<u64>,
-    /// Maximum number of requests in a burst. Use 0 for the default, which is the number of requests that the rate
-    /// limit allows in one second.
+    /// Number of requests that can arrive at once before the rate limit applies. Use 0 for the default, which is one
+    /// second's worth of the rate limit (at least 5 with --rpm).
     #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS_HEADING)]
     burst_requests: Option<u64>,
     /// Maximum tokens per minute, e.g. 500k or 2M.
@@ -72,8 +72,8 @@ pub(super) struct Limits {
     /// Maximum context length per request, counting both input and output tokens.
     #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     context: Option<u64>,
-    /// Maximum number of tokens in a burst. Use 0 for the default, which is the number of tokens that the rate limit
-    /// allows in four seconds.
+    /// Number of tokens that can be used at once before the token rate limit applies. Use 0 for the default, which is
+    /// four seconds' worth of the rate limit.
     #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     burst_tokens: Option<u64>,
     /// How a node handles requests when it cannot reach a majority of the cluster. `fail_closed` rejects requests.
@@ -81,8 +81,8 @@ pub(super) struct Limits {
     /// any limits.
     #[arg(long, value_name = "MODE", value_parser = mode)]
     degraded_mode: Option<String>,
-    /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts only
-    /// until the next scheduled change.
+    /// Keep these limits even if a schedule (see `gateway schedule`) would change them, until you update them again.
+    /// Without this option, a schedule can override them the next time it starts or ends.
     #[arg(long)]
     keep: bool,
 }

@@ -37,8 +37,8 @@ const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct PreviewArgs {
-    /// Command to preview, in quotes. Its changes are not applied. Supports commands that change limits, priorities or
-    /// schedules. Pass multiple commands to preview their combined effect.
+    /// Gateway command to preview, in quotes, e.g. 'key update my-app --rpm 100'. Its changes are not applied. Supports
+    /// commands that change limits, priorities or schedules. Pass multiple commands to preview their combined effect.
     #[arg(value_name = "COMMAND", required = true)]
     commands: Vec<String>,
     #[command(flatten)]

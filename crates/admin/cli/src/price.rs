@@ -36,14 +36,15 @@ pub(super) enum PriceCommand {
         /// Import every model in the catalog, including models that the gateway does not serve.
         #[arg(long)]
         all: bool,
-        /// Also replace prices that were set manually.
+        /// Also overwrite prices that were set manually. By default, they are kept.
         #[arg(long)]
         replace: bool,
         /// Show the changes without applying them.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Fetch the latest prices from the catalog at `price_catalogue.url` instead of waiting for the daily update.
+    /// Fetch the latest prices from the catalog URL in the setting `price_catalogue.url`, instead of waiting for the
+    /// daily update.
     Update {
         /// Also apply price changes of more than 50%, which are held for review by default.
         #[arg(long)]

@@ -41,8 +41,8 @@ pub(super) enum QuotaCommand {
         /// wildcard. Other budgets and quotas still apply.
         #[arg(long, alias = "model", value_name = "PATTERN,..", value_delimiter = ',', conflicts_with = "keep")]
         models: Vec<String>,
-        /// Prevent schedules from overriding these quotas until you update them again. By default, your change lasts
-        /// only until the next scheduled change.
+        /// Keep these quotas even if a schedule (see `gateway schedule`) would change them, until you update them
+        /// again. Without this option, a schedule can override them the next time it starts or ends.
         #[arg(long)]
         keep: bool,
     },
@@ -56,7 +56,8 @@ pub(super) enum QuotaCommand {
         /// Amount to add to the budget in US dollars, e.g. 50 or 0.5. Use `none` to cancel an existing increase.
         #[arg(long = "extra-usd", alias = "usd", value_name = "USD", value_parser = nano_usd, required_unless_present = "tokens")]
         usd: Option<u64>,
-        /// Number of tokens to add to the quota selected with --quota. Use 0 to cancel an existing increase.
+        /// Number of tokens to add temporarily to a token quota. Choose the quota with --quota. Use 0 to cancel an
+        /// existing increase.
         #[arg(long = "extra-tokens", alias = "tokens", value_name = "N", conflicts_with = "usd", requires = "quota")]
         tokens: Option<u64>,
         /// When the increase expires, e.g. monday, 2026-12-28 or 2026-12-28T12:00. If you omit the time, the increase

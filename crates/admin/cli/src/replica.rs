@@ -14,7 +14,7 @@ pub(super) enum ReplicaCommand {
     /// List the replicas (server instances) of self-hosted models and their load. Also shows the desired replica count
     /// and the capacity reserved for teams.
     List {
-        /// Show only the replicas of this model. By default, all models are included.
+        /// Show only the replicas (server instances) of this model. By default, all models are included.
         model: Option<String>,
     },
     /// Guarantee a team a share of a model's capacity. Other teams can borrow this capacity while it is idle.
@@ -56,7 +56,8 @@ pub(super) struct GuaranteeArgs {
     /// Team to reserve the capacity for.
     #[arg(long, value_name = "NAME")]
     team: String,
-    /// Percentage of the total capacity of all ready replicas, from 1 to 100.
+    /// Percentage of the model's capacity to reserve, from 1 to 100. The capacity is the total of all replicas (server
+    /// instances) that are ready.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
     percent: u8,
 }

@@ -15,24 +15,26 @@ use clap::{Args, Subcommand};
 pub(super) enum SessionCommand {
     /// List agent sessions (single runs of an AI agent) with their spend and limits.
     List {
-        /// Show only the sessions of this API key.
+        /// Show only the agent sessions (runs of an AI agent) that use this API key.
         #[arg(long)]
         key: Option<String>,
     },
-    /// Show an agent session's state, spend and limits.
+    /// Show the state, spend and limits of an agent session (one run of an AI agent).
     Show(SessionSelector),
-    /// Stop an agent session. New requests are rejected, and requests in progress finish normally.
+    /// Stop an agent session (one run of an AI agent). New requests are rejected, and requests in progress finish
+    /// normally.
     Stop(SessionSelector),
-    /// Raise an agent session's limits, or resume a session that was stopped or has reached its limit.
+    /// Raise the limits of an agent session (one run of an AI agent), or resume a session that was stopped or has
+    /// reached its limit.
     #[command(after_help = "Examples:\n  \
                             gateway session extend nightly --budget-usd 5")]
     Extend {
         #[command(flatten)]
         selector: SessionSelector,
-        /// Amount to add to the session's budget in US dollars, e.g. 5 or 0.5.
+        /// Amount to add to the agent session's budget in US dollars, e.g. 5 or 0.5.
         #[arg(long, value_name = "USD", value_parser = nano_usd)]
         budget_usd: Option<u64>,
-        /// Number of tokens to add to the session's quota.
+        /// Number of tokens to add to the agent session's token quota.
         #[arg(long, value_name = "N")]
         tokens: Option<u64>,
     },
@@ -41,7 +43,7 @@ pub(super) enum SessionCommand {
 /// A session.
 #[derive(Debug, Args)]
 pub(super) struct SessionSelector {
-    /// Session name or ID.
+    /// Name or ID of the agent session, as shown by `gateway session list`.
     session: String,
     /// API key that the session belongs to. Required if several keys have a session with this name.
     #[arg(long)]

@@ -26,7 +26,7 @@ const KEY_EXAMPLES: &str = "Examples:
 pub(super) enum TargetCommand {
     /// List targets (provider endpoints) with their base URL and circuit breaker state.
     List {
-        /// Show only the targets of this model. By default, all models are included.
+        /// Show only the targets (provider endpoints) of this model. By default, all models are included.
         model: Option<String>,
     },
     /// Add a target (provider endpoint) to a model. The gateway tests the connection first. Requests are load balanced
@@ -35,11 +35,11 @@ pub(super) enum TargetCommand {
     Create {
         /// Model name.
         model: String,
-        /// Name of the new target, used in response headers and metrics.
+        /// Name of the new target (provider endpoint), used in response headers and metrics.
         target: String,
         #[command(flatten)]
         settings: UpstreamArgs,
-        /// Skip the connection test.
+        /// Save the change without first sending a test request to the provider.
         #[arg(long)]
         untested: bool,
         /// Add the target even if the model is defined in the configuration file. This overrides the definition in the
@@ -56,7 +56,7 @@ pub(super) enum TargetCommand {
         target: String,
         #[command(flatten)]
         settings: UpstreamArgs,
-        /// Skip the connection test.
+        /// Save the change without first sending a test request to the provider.
         #[arg(long)]
         untested: bool,
     },
@@ -101,7 +101,8 @@ pub(super) enum TargetKeyCommand {
 pub(super) struct TargetSelector {
     /// Target name, as shown by `gateway model target list`. Use MODEL@TARGET if several targets have the same name.
     target: String,
-    /// Update only this target. By default, the command updates all targets that use the same provider and API key.
+    /// Update only the target (provider endpoint) that you name. By default, the command updates all targets that use
+    /// the same provider and API key.
     #[arg(long)]
     only: bool,
     /// Skip testing the key with the provider.

@@ -103,8 +103,8 @@ pub(super) enum UsageCommand {
                             gateway usage reconcile openai costs.csv\n  \
                             gateway usage reconcile anthropic costs.csv usage.csv --all")]
     Reconcile(reconcile::ReconcileArgs),
-    /// List cost corrections caused by backdated prices. Also shows which months are closed (their usage reports are
-    /// frozen).
+    /// List the changes to past costs that resulted from setting a price with a start date in the past. Also shows
+    /// which months are closed (their usage reports are frozen).
     Corrections,
     /// Permanently close a month and all earlier months, which freezes their usage reports. Any later cost corrections
     /// are recorded in the earliest month that is still open.
@@ -112,8 +112,8 @@ pub(super) enum UsageCommand {
         /// Month to close, e.g. 2026-11.
         month: String,
     },
-    /// Check that usage records match the budget and quota counters. Exits with code 3 if they differ or records are
-    /// missing.
+    /// Check that the usage counted against each budget and quota equals the total of the per-request usage records.
+    /// Exits with code 3 if they differ or records are missing.
     Verify {
         /// How long to wait for usage records that are still being written.
         #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::duration::parse)]
@@ -144,7 +144,7 @@ pub(super) struct UsageFilterArgs {
     /// Include only requests with this tag.
     #[arg(long, help_heading = FILTERS_HEADING)]
     tag: Option<String>,
-    /// Include only the N rows with the highest cost.
+    /// Include only the N totals with the highest cost. Use with --by.
     #[arg(long, value_name = "N", help_heading = FILTERS_HEADING)]
     top: Option<u64>,
 }
@@ -334,7 +334,7 @@ fn render_attempts(records: &[UsageRecord]) -> String {
         "INPUT",
         "OUTPUT",
         "LATENCY",
-        "QUEUE TIME",
+        "ADMISSION TIME",
         "REQUEST ID",
         "PROVIDER REQUEST ID",
     ];

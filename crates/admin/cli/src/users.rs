@@ -137,8 +137,8 @@ pub(super) struct UserUpdateArgs {
     /// versions differ.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts only
-    /// until the next scheduled change.
+    /// Keep these limits even if a schedule (see `gateway schedule`) would change them, until you update them again.
+    /// Without this option, a schedule can override them the next time it starts or ends.
     #[arg(long)]
     keep: bool,
     #[command(flatten)]

@@ -19,8 +19,8 @@ use store::identity::Dollars;
                         gateway why support-bot yesterday at 14:10\n  \
                         gateway why --api-key KEY 14:10")]
 pub(super) struct WhyArgs {
-    /// Request ID or API key name to look up. After a key name, you can add a time (default: now). With --api-key, pass
-    /// only a request ID or a time.
+    /// Request ID or API key name to look up. After a key name, you can add the time to examine, e.g. 14:10 (default:
+    /// now). With --api-key, pass only a request ID or a time.
     #[arg(value_name = "REQUEST_ID | KEY [WHEN]", required = true)]
     words: Vec<String>,
     /// Your API key, which lets you look up your own requests without admin access. We recommend setting the key with

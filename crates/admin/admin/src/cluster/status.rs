@@ -85,7 +85,7 @@ impl Capacity {
             ClusterChange::Fence { id, by } => self.fence(id, &by).await,
             ClusterChange::Add { id, addr } => changed(group.add(id, addr).await),
             ClusterChange::Promote(id) => changed(group.promote(id).await),
-            ClusterChange::Remove(id) => changed(group.remove(id).await),
+            ClusterChange::Remove(id) => changed(group.remove(id).await).map_err(|error| explain_removal(id, error)),
             ClusterChange::Transfer(Some(id)) => changed(group.transfer_leader(id).await),
             ClusterChange::Transfer(None) => {
                 let nobody = || AdminError::Unavailable("another voter".to_owned());
@@ -232,6 +232,17 @@ fn certificate_warning(ends: u64) -> Option<&'static str> {
         ExpiryStatus::Past => Some("certificate_expired"),
         ExpiryStatus::Soon => Some("certificate_expires_soon"),
         ExpiryStatus::Far => None,
+    }
+}
+
+/// Rewords the Raft library's error for removing the last voter.
+fn explain_removal(id: u64, error: AdminError) -> AdminError {
+    match error {
+        AdminError::Conflict { problem, .. } if problem.contains("membership cannot be empty") => conflict(format!(
+            "Node {id} cannot be removed, because it is the only voting node in the cluster. Add and promote another \
+             node first."
+        )),
+        other => other,
     }
 }
 

@@ -400,15 +400,24 @@ fn limit_kind(code: &str) -> &'static str {
     }
 }
 
+/// Returns the commands that explain a rejection with this error code.
+fn limit_next_step(code: &str) -> &'static str {
+    if code == "rate_limit_exceeded" {
+        "Run `gateway rejections` to see the rejected requests and their keys, then `gateway why KEY` to see which \
+         limit was reached"
+    } else {
+        "Run `gateway quota show {}` to see its quotas, and `gateway rejections` to see the rejected requests and \
+         their keys"
+    }
+}
+
 /// Reports a tenant that has reached a limit, or a client in a retry loop.
 fn check_rejections(count: u64, refused: &RejectedRequest) -> Option<KeyedFinding> {
     let RejectedRequest { reason, status, key, limit_of, client, .. } = refused;
     if let Some(scope) = limit_of {
         let what = format!("{{}} has reached {} ({reason})", limit_kind(reason));
         let hits = format!("{} rejected in the last minute", plural(count, "request"));
-        let next = "Run `gateway quota show {}` to see its quotas, and `gateway rejections` to see the rejected \
-            requests and their keys"
-            .to_owned();
+        let next = limit_next_step(reason).to_owned();
         let (about, finding) = new_finding("limit_reached", &format::scope(*scope), false, [what, hits, next]);
         return Some((about, Finding { of: Some(*scope), ..finding }));
     }

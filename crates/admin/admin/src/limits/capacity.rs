@@ -242,8 +242,8 @@ impl Capacity {
             let (now, read) = self.pool(&name).map(|pool| (pool.limits, pool.version)).unwrap_or_default();
             if version.is_some_and(|version| version != read) {
                 return Err(AdminError::Stale(format!(
-                    "The limits of model \"{name}\" have changed since you read them, and are now at version {read}. \
-                     Review them and try again."
+                    "The limits of model \"{name}\" were changed by another request, so your change was not saved. \
+                     Review the current limits (version {read}) and try again."
                 )));
             }
             let limits = change.apply_to(now)?;

@@ -132,7 +132,7 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
     let limit = limit.ok_or_else(|| {
         AdminError::invalid(
             "limit",
-            "Specify whose limit to examine: a model name, `key:NAME`, `user:NAME` or `team:NAME`.",
+            "Specify which limits to analyze, as a model name, `key:NAME`, `user:NAME` or `team:NAME`.",
         )
     })?;
     let subject = if ["key:", "user:", "team:"].iter().any(|kind| limit.starts_with(kind)) {

@@ -43,7 +43,7 @@ pub(super) async fn guarantee(
     let from = relative_time::read_future(&admin, from.as_deref(), "from", now_us)?;
     let until = relative_time::read_future(&admin, until.as_deref(), "until", from.unwrap_or(now_us))?;
     let percent = percent.ok_or_else(|| {
-        AdminError::invalid("percent", "Specify a percentage from 1 to 100, or 0 to cancel the share or booking.")
+        AdminError::invalid("percent", "Specify a percentage from 1 to 100, or 0 to cancel the reserved capacity.")
     })?;
     let pool = label(&admin, &model)?;
     admin.require_upgrade("capacity shares and bookings")?;

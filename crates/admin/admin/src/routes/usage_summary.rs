@@ -28,7 +28,9 @@ pub(super) async fn summarize(
     let period = period(&period_fields, &calendar)?;
     let is_focus = format.as_deref() == Some("focus");
     let is_workbook = format.as_deref() == Some("xlsx");
-    let is_csv = is_focus || is_workbook || parse_format(format.as_deref())? == Some(Format::Csv);
+    let unknown_format = |_| AdminError::invalid("format", "must be `csv`, `json`, `xlsx` or `focus`");
+    let is_csv =
+        is_focus || is_workbook || parse_format(format.as_deref()).map_err(unknown_format)? == Some(Format::Csv);
     let mut filter = resolve_filter(&admin, filter).await?;
     if let Some(own) = who.team()? {
         who.require_view(filter.team.or(Some(own)))?;

@@ -19,10 +19,10 @@ const RESULTS_HEADING: &str = "Result options";
                         gateway bench --concurrency 32 --requests 5000\n  \
                         gateway bench --model gpt-5-mini --rate 20 --duration 60s --stream")]
 pub(crate) struct BenchArgs {
-    /// Model to send requests to.
+    /// Model to send requests to. `loopback` is a built-in mock model that calls no provider.
     #[arg(long, short, default_value = "loopback", help_heading = REQUEST_HEADING)]
     pub(crate) model: String,
-    /// Number of concurrent requests. A new request starts whenever another finishes (closed loop).
+    /// Number of concurrent requests. A new request starts whenever another finishes.
     #[arg(long, short, default_value_t = 16, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
     pub(crate) concurrency: usize,
     /// Total number of requests to send [default: 1000, or unlimited with --duration].
@@ -31,21 +31,22 @@ pub(crate) struct BenchArgs {
     /// Stop sending new requests after this time, e.g. 30s.
     #[arg(long, short, value_parser = crate::duration::parse, help_heading = LOAD_HEADING)]
     pub(crate) duration: Option<Duration>,
-    /// Send this many requests per second, regardless of how many are in flight (open loop).
+    /// Send this many requests per second, without waiting for earlier requests to finish.
     #[arg(long, conflicts_with = "trace", help_heading = LOAD_HEADING)]
     pub(crate) rate: Option<f64>,
     /// Replay recorded traffic from a trace file in the Azure LLM inference format
     /// (TIMESTAMP,ContextTokens,GeneratedTokens).
     #[arg(long, value_name = "FILE", help_heading = TRACE_HEADING)]
     pub(crate) trace: Option<PathBuf>,
-    /// Replay speed multiplier, e.g. 10 for ten times faster.
+    /// Speed at which to replay the --trace file, e.g. 10 for ten times faster.
     #[arg(long, default_value_t = 1.0, requires = "trace", help_heading = TRACE_HEADING)]
     pub(crate) time_scale: f64,
-    /// Replay only the first N requests of the trace.
+    /// Replay only the first N requests in the --trace file.
     #[arg(long, value_name = "N", requires = "trace", help_heading = TRACE_HEADING)]
     pub(crate) limit: Option<usize>,
-    /// Filler text used to build the prompts for a trace. The text is repeated once for each input token. Use a
-    /// single-byte character if the model's tokenizer is `bytes`.
+    /// Filler text for the prompts when you replay a --trace file. The text is repeated once for each input token, so
+    /// it should count as one token. If the model is configured to count one token per byte, use a single ASCII
+    /// character.
     #[arg(long, default_value = " the", requires = "trace", help_heading = TRACE_HEADING)]
     pub(crate) token_text: String,
     /// File with one API key per line. Requests cycle through these keys instead of using --api-key.
@@ -62,19 +63,20 @@ pub(crate) struct BenchArgs {
     #[arg(long = "api-format", alias = "dialect", value_name = "FORMAT", value_enum, default_value_t = Dialect::Openai)]
     #[arg(conflicts_with = "trace", help_heading = REQUEST_HEADING)]
     pub(crate) dialect: Dialect,
-    /// Maximum output tokens per request. Defaults to 16, or to the recorded output length when you replay a trace. If
-    /// you set both this option and --trace, each request still includes the recorded output length. Mock servers can
-    /// read that length from `x-bench-output-tokens` and `metadata.bench_output_tokens`.
+    /// Maximum output tokens per request. Defaults to 16, or to each request's recorded output length when you replay a
+    /// --trace file. If you override the recorded length, mock servers can still read it from the
+    /// `x-bench-output-tokens` header or the `metadata.bench_output_tokens` field.
     #[arg(long, help_heading = REQUEST_HEADING)]
     pub(crate) max_tokens: Option<u64>,
     /// Request streaming responses.
     #[arg(long, short, help_heading = REQUEST_HEADING)]
     pub(crate) stream: bool,
-    /// Mix of request priorities, as PRIORITY:WEIGHT pairs, e.g. `0:5,5:95` or `high:5,normal:95` [default: the API
-    /// key's priority].
+    /// Mix of request priorities, as PRIORITY:WEIGHT pairs. For example, `high:5,normal:95` sends 5% of requests at
+    /// high priority and 95% at normal priority [default: the API key's priority].
     #[arg(long, value_name = "P:WEIGHT,..", value_parser = parse_mix, help_heading = REQUEST_HEADING)]
     pub(crate) priority_mix: Option<Mix>,
-    /// Use HTTP/2 without TLS, with up to 100 concurrent requests per connection (closed loop only).
+    /// Use HTTP/2 without TLS, with up to 100 concurrent requests per connection. Cannot be combined with --rate or
+    /// --trace.
     #[arg(long, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
     pub(crate) http2: bool,
     /// Timeout for each request.

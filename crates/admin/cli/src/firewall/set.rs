@@ -26,8 +26,8 @@ pub(in super::super) struct SetArgs {
     /// Name of a built-in or custom rule, or `all` for every rule.
     rule: String,
     /// Action to take when the rule matches: `monitor` only counts the match, `redact` replaces the matched text with a
-    /// placeholder, and `enforce` blocks the request. Use `inherit` to remove a team, API key or model override. New
-    /// rules default to `monitor`.
+    /// placeholder, and `enforce` blocks the request. With --team, --key or --model, `inherit` removes the mode that
+    /// was set for that team, API key or model. New rules default to `monitor`.
     #[arg(value_parser = ["disabled", "monitor", "redact", "enforce", "inherit"])]
     mode: Option<String>,
     #[command(flatten)]
@@ -38,18 +38,18 @@ pub(in super::super) struct SetArgs {
     /// Match this regular expression.
     #[arg(long, help_heading = DETECTION_HEADING)]
     pattern: Option<String>,
-    /// Maximum length in bytes of the text that --pattern can match. The gateway may buffer up to this many bytes of a
-    /// streaming response.
+    /// Maximum length in bytes of the text that the rule's regular expression (--pattern) can match. The gateway may
+    /// buffer up to this many bytes of a streaming response.
     #[arg(long, value_name = "BYTES", help_heading = DETECTION_HEADING)]
     longest: Option<u64>,
-    /// Use an external guardrail service that implements LiteLLM's generic guardrail API.
+    /// URL of an external guardrail service to use. The service must implement LiteLLM's generic guardrail API.
     #[arg(long, value_name = "URL", help_heading = SERVICES_HEADING)]
     guardrail: Option<String>,
     /// Use the Presidio analyzer (a PII detection service) at this URL.
     #[arg(long, value_name = "URL", help_heading = SERVICES_HEADING)]
     presidio: Option<String>,
     /// Use `tokligence-names`, the gateway's named-entity recognition (NER) service, to detect names, places,
-    /// addresses, birth dates and document numbers.
+    /// addresses, birth dates and document numbers. If you omit the service's URL, `http://127.0.0.1:5002` is used.
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "http://127.0.0.1:5002", help_heading = SERVICES_HEADING)]
     names: Option<String>,
     /// Use Azure Prompt Shields to detect prompt injection. Pass the endpoint URL of your Content Safety resource.
@@ -58,7 +58,8 @@ pub(in super::super) struct SetArgs {
     /// Use the Amazon Bedrock guardrail with this ARN.
     #[arg(long, value_name = "ARN", help_heading = SERVICES_HEADING)]
     bedrock_guardrail: Option<String>,
-    /// Use the OpenAI moderation API.
+    /// Use the OpenAI moderation API to detect harmful content. URL is the API's base URL. If you omit the URL,
+    /// `https://api.openai.com/v1` is used.
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = SERVICES_HEADING)]
     openai_moderation: Option<String>,
     /// Version of the Bedrock guardrail [default: DRAFT].
@@ -71,27 +72,32 @@ pub(in super::super) struct SetArgs {
     /// already scanned in earlier requests do not count toward this limit. Defaults to 150,000.
     #[arg(long, value_name = "CHARACTERS", help_heading = SERVICE_OPTIONS)]
     new_characters: Option<u64>,
-    /// What to do when a request exceeds the --new-characters limit. `refuse` (the default) rejects the request. `pass`
-    /// scans up to the limit and forwards the remaining text without scanning it.
+    /// What to do when a request has more text than the name detection service may scan (--new-characters). `refuse`
+    /// (the default) rejects the request. `pass` scans up to the limit and forwards the remaining text without scanning
+    /// it.
     #[arg(long, value_parser = ["pass", "refuse"], help_heading = SERVICE_OPTIONS)]
     beyond: Option<String>,
-    /// Entity type to detect, e.g. PERSON. Applies to --presidio and --names. Can be repeated.
+    /// Type of personal data to detect, e.g. PERSON. Applies to rules that use a PII detection service (--presidio or
+    /// --names). Can be repeated.
     #[arg(long = "entity", value_name = "TYPE", help_heading = SERVICE_OPTIONS)]
     entities: Vec<String>,
     /// Language of the text that Presidio analyzes, e.g. en.
     #[arg(long, help_heading = SERVICE_OPTIONS)]
     language: Option<String>,
-    /// Minimum confidence score required for a match, as a percentage. Applies to --presidio and --names.
+    /// Minimum confidence, from 0 to 100, that the PII detection service (--presidio or --names) must report for text
+    /// to count as a match.
     #[arg(long, value_name = "PERCENT", help_heading = SERVICE_OPTIONS)]
     score: Option<u64>,
     /// Location of the external guardrail service's API key on each node. Use env:NAME for an environment variable or
     /// file:PATH for a file.
     #[arg(long, value_name = "SOURCE", help_heading = SERVICE_OPTIONS)]
     service_key: Option<String>,
-    /// Timeout for calls to the external guardrail service, e.g. 500ms.
+    /// Timeout for calls to the external guardrail service, e.g. 500ms. Defaults to 5s for Azure, Bedrock and OpenAI,
+    /// 60s for --names and 1s for other services.
     #[arg(long, value_parser = crate::duration::parse, help_heading = SERVICE_OPTIONS)]
     deadline: Option<std::time::Duration>,
-    /// Whether to send the caller's identity to the external guardrail service.
+    /// Whether to tell the external guardrail service who sent each request, e.g. the name of the API key. The API
+    /// key's secret is never sent.
     #[arg(long, value_name = "BOOL", help_heading = SERVICE_OPTIONS)]
     send_identity: Option<bool>,
     /// Count a match only if this keyword appears shortly before the matched text. Can be repeated.
@@ -106,7 +112,7 @@ pub(in super::super) struct SetArgs {
     #[arg(long, value_parser = ["both", "requests", "answers"], help_heading = DETECTION_HEADING)]
     looks_at: Option<String>,
     /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images and
-    /// PDFs. This setting applies only when a rule is in `enforce` mode.
+    /// PDFs. Applies only when a rule is set to block requests (`enforce` mode).
     #[arg(long, value_parser = ["pass", "refuse"], help_heading = DETECTION_HEADING)]
     unreadable: Option<String>,
 }

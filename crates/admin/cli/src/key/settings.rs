@@ -23,7 +23,8 @@ pub(crate) struct NewKey {
     /// these names: critical, urgent, high, elevated, above_normal, normal, below_normal, low, bulk or background.
     #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
     priority: Option<u8>,
-    /// Highest priority that a client can request with the X-Tokligence-Priority header.
+    /// Highest priority that a client can request with the X-Tokligence-Priority header: 0 (highest) to 9 (lowest), or
+    /// a name such as high. Defaults to the key's priority.
     #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
     priority_ceiling: Option<u8>,
     /// Name, ID or email address of the user who owns the key.
@@ -43,7 +44,8 @@ pub(crate) struct NewKey {
     /// models.
     #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
     models: Vec<String>,
-    /// Default tag for requests that do not specify a tag. To group usage by tag, run `gateway usage export --by tag`.
+    /// Label for this key's requests in usage reports, such as a cost center. Used when a request has no
+    /// X-Tokligence-Tag header. To group usage by tag, run `gateway usage export --by tag`.
     #[arg(long)]
     tag: Option<String>,
     /// Limit profile (a reusable set of limits) to apply. To see the profiles, run `gateway profile list`.
@@ -76,7 +78,8 @@ pub(crate) struct KeyUpdateArgs {
     /// Request priority: 0 (highest) to 9 (lowest), or a name such as `high`.
     #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
     priority: Option<u8>,
-    /// Highest priority that a client can request with the X-Tokligence-Priority header.
+    /// Highest priority that a client can request with the X-Tokligence-Priority header: 0 (highest) to 9 (lowest), or
+    /// a name such as high. Defaults to the key's priority.
     #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY_HEADING)]
     priority_ceiling: Option<u8>,
     /// Name, ID or email address of the user who owns the key. Pass an empty string to remove the owner.
@@ -87,19 +90,21 @@ pub(crate) struct KeyUpdateArgs {
     team: Option<String>,
     #[command(flatten)]
     limits: Limits,
-    /// Prevent schedules from overriding the limits and priority that you set, until you update them again. By default,
-    /// your change lasts only until the next scheduled change.
+    /// Keep the limits and priority that you set even if a schedule (see `gateway schedule`) would change them, until
+    /// you update them again. Without this option, a schedule can override them the next time it starts or ends.
     #[arg(long)]
     keep: bool,
     /// Comma-separated list of scopes (permissions): chat, embeddings, images, audio, models, admin or own. The `own`
-    /// scope lets the key create other keys for the same user. Use `none` to restore the default.
+    /// scope lets the key create other keys for the same user. Use `none` to restore the default, which is every scope
+    /// except admin and own.
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', help_heading = ACCESS_HEADING)]
     scopes: Vec<String>,
     /// Comma-separated list of models that the key can use. Each name can contain one `*` wildcard. Use `none` to allow
     /// all models.
     #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', help_heading = ACCESS_HEADING)]
     models: Vec<String>,
-    /// Default tag for requests that do not specify a tag. Pass an empty string to remove the tag.
+    /// Label for this key's requests in usage reports, such as a cost center. Used when a request has no
+    /// X-Tokligence-Tag header. Pass an empty string to remove the tag.
     #[arg(long)]
     tag: Option<String>,
     /// Limit profile (a reusable set of limits) to apply. Use `none` to remove the profile and its limits.
@@ -123,11 +128,13 @@ pub(crate) struct KeyUpdateArgs {
 /// The options that identify the end users behind a shared key.
 #[derive(Debug, Args)]
 struct EndUserArgs {
-    /// Request header that identifies the end user, e.g. X-OpenWebUI-User-Email. Pass `user` to read the `user` field
-    /// in the request body instead. Use `none` to stop tracking end users.
+    /// Request header that identifies the end user when many people share this key through one app, e.g.
+    /// X-OpenWebUI-User-Email. Pass `user` to read the `user` field in the request body instead. Use `none` to stop
+    /// tracking end users.
     #[arg(long = "end-user-from", alias = "people-by", value_name = "HEADER|user", help_heading = END_USERS_HEADING)]
     people_by: Option<String>,
-    /// Limit profile (a reusable set of limits) to apply to each new end user. Use `none` to stop applying a profile.
+    /// Limit profile (a reusable set of limits) to apply to each new end user (a person who uses this key through a
+    /// shared app, identified with --end-user-from). Use `none` to stop applying a profile.
     #[arg(long = "end-user-profile", alias = "people-profile", value_name = "PROFILE", help_heading = END_USERS_HEADING)]
     people_profile: Option<String>,
 }

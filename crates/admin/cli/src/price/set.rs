@@ -51,8 +51,8 @@ pub(crate) struct SetArgs {
         help_heading = TEXT_HEADING
     )]
     cached_input_usd_per_million: Option<u64>,
-    /// Price in USD per million tokens written to the prompt cache. Defaults to the provider's standard rate for cache
-    /// writes.
+    /// Price in USD per million tokens written to the prompt cache. Defaults to the input price plus the provider's
+    /// usual surcharge for cache writes.
     #[arg(
         long = "cache-write-price",
         alias = "cache-write-usd-per-million",
@@ -70,8 +70,9 @@ pub(crate) struct SetArgs {
         help_heading = TEXT_HEADING
     )]
     cache_write_1h_usd_per_million: Option<u64>,
-    /// Prices that apply to long prompts or to a specific service tier, in USD per million tokens, e.g.
-    /// `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`. Can be repeated.
+    /// Prices for prompts above a number of tokens (above=N) or for a provider service tier (class=NAME), in USD per
+    /// million tokens, e.g. `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`. Can be
+    /// repeated.
     #[arg(long = "rate", value_name = "RATE", value_parser = rate, help_heading = TEXT_HEADING)]
     rates: Vec<PriceRate>,
     /// Token price for requests to a regional endpoint, as a percentage of the standard price, e.g. 110.

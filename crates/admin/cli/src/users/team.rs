@@ -153,8 +153,8 @@ pub(crate) struct TeamUpdateArgs {
     /// Update the team only if its current version matches this number. Exits with code 6 if the versions differ.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts
-    /// only until the next scheduled change.
+    /// Keep these limits even if a schedule (see `gateway schedule`) would change them, until you update them again.
+    /// Without this option, a schedule can override them the next time it starts or ends.
     #[arg(long)]
     keep: bool,
     #[command(flatten)]

@@ -47,7 +47,8 @@ pub const LIMITS: [LimitRow; 28] = [
     },
     LimitRow {
         option: "burst-requests",
-        help: "Maximum number of requests in a burst",
+        help: "Number of requests that can arrive at once before the rate limit applies. Defaults to one second's \
+             worth of the rate limit (at least 5 with --rpm)",
         ..row("burst_requests", "burst_requests", |limits| &mut limits.burst_requests)
     },
     LimitRow {
@@ -58,7 +59,8 @@ pub const LIMITS: [LimitRow; 28] = [
     },
     LimitRow {
         option: "burst-tokens",
-        help: "Maximum number of tokens in a burst",
+        help: "Number of tokens that can be used at once before the token rate limit applies. Defaults to one \
+             minute's worth of the rate limit",
         ..row("burst_tokens", "burst_tokens", |limits| &mut limits.burst_tokens)
     },
     LimitRow {
@@ -80,32 +82,36 @@ pub const LIMITS: [LimitRow; 28] = [
     ),
     LimitRow {
         option: "session-budget-usd",
-        help: "Budget in USD for each session (a single run of an agent), e.g. 5 or 0.5",
+        help: "Budget in USD for each session, e.g. 5 or 0.5. A session is one run of an AI agent, identified \
+             automatically for Claude Code and Codex, or by the X-Tokligence-Session header",
         unit: "per session",
         ..row("session_budget_nano_usd", "session_budget_nano_usd", |limits| &mut limits.session_budget_nano_usd)
     },
     LimitRow {
         option: "session-tokens",
-        help: "Token quota for each session",
+        help: "Maximum total tokens for each session. A session is one run of an AI agent, identified automatically \
+             for Claude Code and Codex, or by the X-Tokligence-Session header",
         unit: "tokens/session",
         ..row("session_tokens", "session_tokens", |limits| &mut limits.session_tokens)
     },
     LimitRow {
         option: "session-concurrency",
-        help: "Maximum number of concurrent requests in each session",
+        help: "Maximum number of concurrent requests in each session. A session is one run of an AI agent, identified \
+             automatically for Claude Code and Codex, or by the X-Tokligence-Session header",
         unit: "concurrent per session",
         ..row("session_concurrency", "session_concurrency", |limits| &mut limits.session_concurrency)
     },
     LimitRow {
         option: "sessions-per-day",
-        help: "Maximum number of new sessions per day. Defaults to 100. Any further sessions that day are counted \
-             together as a single shared session",
+        help: "Maximum number of new sessions (runs of an AI agent) per day. Defaults to 100. Further sessions that \
+             day are not rejected, but share the limits of a single session",
         ..row("sessions_per_day", "sessions_per_day", |limits| &mut limits.sessions_per_day)
     },
     LimitRow {
         option: "session-reserve-usd",
-        help: "Amount in USD to reserve from the session budget for each request that uses provider-hosted tools or \
-             file IDs. The gateway cannot estimate the cost of these requests before sending them",
+        help: "Amount in USD to set aside from the budget of a session (one run of an AI agent) for each request \
+             whose cost cannot be estimated in advance, because it uses file IDs or provider-hosted tools such as \
+             web search",
         ..row("session_reserve_nano_usd", "session_reserve_nano_usd", |limits| &mut limits.session_reserve_nano_usd)
     },
     LimitRow {

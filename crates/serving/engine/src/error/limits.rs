@@ -251,11 +251,13 @@ impl ExhaustedQuota {
             );
         }
         let state = match self.remaining_and_needed() {
-            Some((left, needed)) => format!("has {left} left of its {allowance}, but this request needs {needed}"),
-            None => format!("has exhausted its {allowance}"),
+            Some((left, needed)) => format!("has {left} left of the {allowance}, but this request needs {needed}"),
+            None => format!("has exhausted the {allowance}"),
         };
         let fix = match self.resets_at() {
-            Some(time) => format!("The {noun} resets at {time}. To continue sooner, ask an administrator to raise it."),
+            Some(time) => {
+                format!("The {noun} resets at {time}. Wait until then, or ask an administrator to raise the {noun}.")
+            }
             None => format!("To continue, ask an administrator to raise the {noun}."),
         };
         format!("{QUOTA_EXCEEDED} {owner} {state}. {fix}")
@@ -363,7 +365,7 @@ mod tests {
     fn a_budget_rejection_names_the_key_and_the_amounts() {
         assert_eq!(
             over_budget(69_219_500, 77_260_000),
-            "You exceeded your current quota. API key \"ci\" has $0.07 left of its total budget of $3.00, but this \
+            "You exceeded your current quota. API key \"ci\" has $0.07 left of the total budget of $3.00, but this \
              request needs at least $0.08. To continue, ask an administrator to raise the budget."
         );
         assert!(over_budget(69_219_500, 70_000_000).contains("this request needs slightly more."));

@@ -104,8 +104,8 @@ impl FilterFields {
         let named = self.named.pop();
         let previous_kind = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
         let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(previous_kind) else {
-            let problem = "These settings apply only to an external guardrail. Specify its URL in `guardrail`, \
-                `presidio`, `names` or another provider field.";
+            let problem = "These settings apply only to a rule that uses an external guardrail service. Specify the \
+                service's URL, e.g. in `guardrail`, `presidio` or `names`.";
             return if self.is_given() { Err(AdminError::invalid("guardrail", problem)) } else { Ok(before) };
         };
         let kept = before.service().filter(|_| before.kind() == kind).cloned();

@@ -95,7 +95,7 @@ async fn an_invalid_change_is_reported_with_its_field() {
         ("email", json!({ "words": ["b"] }), "Guardrail \"email\" is invalid: this name belongs to a built-in rule"),
         ("email", json!({ "mode": "on" }), "`mode` must be one of disabled, monitor, redact, enforce."),
         ("email", json!({ "for": "user:ann", "mode": "monitor" }), "`for` must be `cluster`, `team:NAME`"),
-        ("email", json!({ "service_key": "env:K" }), "These settings apply only to an external guardrail."),
+        ("email", json!({ "service_key": "env:K" }), "These settings apply only to a rule that uses"),
         (
             "all",
             json!({ "mode": "monitor", "near": ["x"] }),

@@ -114,7 +114,10 @@ pub enum StoreError {
         problem: String,
     },
     /// Another request has changed the object in the meantime.
-    #[error("This object was changed by another request and is now at version {now}. Reload it and try again.")]
+    #[error(
+        "Your change was not saved, because another request changed this record first. Review the current settings \
+         (version {now}) and try again."
+    )]
     Stale {
         /// The object's current version.
         now: u64,
