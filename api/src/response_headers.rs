@@ -23,13 +23,13 @@ use store::usage::RequestId;
 pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
     let mut response = outcome.unwrap_or_else(|error| {
         log(context, &error);
+        let subject = context.subject(&app.admission, &error);
         if !context.is_probe {
-            app.refused.record(context, &error);
+            app.refused.record(context, &error, &subject);
             if app.writes_decisions(base::clock::boot_us()) {
                 app.decisions.record_error(context, &error);
             }
         }
-        let subject = context.subject(&app.admission, &error);
         let spent =
             context.is_codex.then(|| envelope::codex_quota_response(&error, &subject, context.arrival.id)).flatten();
         spent.unwrap_or_else(|| envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id))

@@ -2,7 +2,7 @@
 //! rejections is logged as one line.
 
 use crate::envelope;
-use crate::error::Error;
+use crate::error::{Error, Subject};
 use crate::rejection::Rejection;
 use crate::request_context::RequestContext;
 use ledger::model::Scope;
@@ -64,7 +64,7 @@ struct Inner {
 }
 
 impl RejectedRequests {
-    pub fn record(&self, context: &RequestContext, error: &Error) {
+    pub fn record(&self, context: &RequestContext, error: &Error, subject: &Subject<'_>) {
         let (status, reason) = envelope::status_and_reason(error);
         let limit_of = match error {
             Error::Refused(Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. }) => Some(*scope),
@@ -75,7 +75,7 @@ impl RejectedRequests {
             id: context.arrival.id,
             status,
             reason,
-            message: error.to_string().into(),
+            message: error.describe(subject).into(),
             key: context.caller.as_ref().map(|caller| (caller.key_id, caller.key_name.clone())),
             client: context.arrival.client,
             model: context.pool.clone(),

@@ -70,7 +70,7 @@ pub struct Rejection {
     pub key_id: Option<String>,
     /// The key, user, team or session whose limit caused the rejection, e.g. `team:search`.
     pub limit_of: Option<String>,
-    /// A summary of the reason for the rejection.
+    /// The error message.
     pub message: String,
     /// The model that the request was for.
     pub model: Option<String>,
