@@ -421,6 +421,14 @@ pub fn main() -> ExitCode {
 async fn run(command: Command) -> Result<(), Failure> {
     let GlobalArgs { endpoint, admin_key, output, timeout, yes, confirm } = command.global;
     let endpoints = Endpoints::parse(&endpoint)?;
+    let uses_api_key = match &command.run {
+        TopLevelCommand::Batch(args) => !args.needs_admin(),
+        other => matches!(other, TopLevelCommand::Me(_) | TopLevelCommand::Bench { .. }),
+    };
+    // The environment variable is often set for other commands, so only the flag causes a warning.
+    if uses_api_key && admin_key.is_some() && admin_key != std::env::var("TOKLIGENCE_ADMIN_KEY").ok() {
+        Output::new(output).progress("Warning: This command ignores `--admin-key`. Use `--api-key` instead.")?;
+    }
     let context = |endpoints: Endpoints| -> Result<Context, Failure> {
         let admin_key = match admin_key {
             Some(key) => Some(key),
