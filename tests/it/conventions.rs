@@ -13,8 +13,6 @@ const FUNCTION_LINES_MAX: usize = 70;
 const LONG_FUNCTIONS: &[(&str, &[&str])] = &[(
     "A flat table or `match` with one entry for each case.",
     &[
-        "crates/admin/admin/src/routes/cluster_routes.rs: routes",
-        "crates/admin/admin/src/routes/route_table.rs: routes",
         "crates/serving/engine/src/envelope.rs: classify",
         "crates/serving/engine/src/metrics.rs: new",
         "crates/admin/cli/src/lib.rs: run",

@@ -61,7 +61,7 @@ fn is_loopback(url: &Url) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// A request to the admin API.
+/// A request to the gateway. Admin requests are built from an [`admin_api::Endpoint`].
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     method: Method,
@@ -94,11 +94,6 @@ impl Call {
         Self { method: Method::GET, path, query, body: None, bytes: None, headers, patience: Duration::ZERO }
     }
 
-    /// Creates a DELETE request.
-    pub(super) fn delete(path: &[&str]) -> Self {
-        Self { method: Method::DELETE, ..Self::get(path) }
-    }
-
     /// Creates a POST request.
     pub(super) fn post(path: &[&str], body: &impl Serialize) -> Self {
         Self { method: Method::POST, body: Some(json(body)), ..Self::get(path) }
@@ -114,16 +109,6 @@ impl Call {
     pub(super) fn header(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
         self.headers.extend(value.map(|value| (name, value.to_string())));
         self
-    }
-
-    /// Creates a PATCH request.
-    pub(super) fn patch(path: &[&str], body: &impl Serialize) -> Self {
-        Self { method: Method::PATCH, body: Some(json(body)), ..Self::get(path) }
-    }
-
-    /// Creates a PUT request.
-    pub(super) fn put(path: &[&str], body: &impl Serialize) -> Self {
-        Self { method: Method::PUT, body: Some(json(body)), ..Self::get(path) }
     }
 
     /// Returns whether the request can change state. A preview uses POST but changes nothing.

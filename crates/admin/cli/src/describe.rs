@@ -2,6 +2,7 @@
 //! dollars.
 
 use super::output::{cell, pairs, text_cell};
+use admin_api::Limits;
 use base::format::{money, signed_money};
 use serde_json::{Map, Value};
 use store::identity::{LIMITS, quota_rows};
@@ -50,16 +51,6 @@ pub(super) fn amount(name: &str, value: &Value) -> String {
     }
 }
 
-/// Returns the suffix for the name of a quota that applies only to some models.
-pub(super) fn models_suffix(quota: &Value) -> String {
-    if quota["models"].is_array() { format!(" for {}", cell(&quota["models"])) } else { String::new() }
-}
-
-/// Formats a scope, using its name if it is known.
-pub(super) fn scope(row: &Value) -> String {
-    scope_cell(row["scope"].as_str().unwrap_or_default(), row["name"].as_str())
-}
-
 /// Formats a scope such as `key:ID`, with the name in place of the ID if the name is known.
 pub(super) fn scope_cell(scope: &str, name: Option<&str>) -> String {
     let scope = text_cell(scope);
@@ -70,22 +61,13 @@ pub(super) fn scope_cell(scope: &str, name: Option<&str>) -> String {
 }
 
 /// Formats the limits of a key, user or team for one table cell. Burst limits appear only in `show`.
-pub(super) fn limits_cell(limits: &admin_api::Limits) -> String {
+pub(super) fn limits_cell(limits: &Limits) -> String {
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && !row.unit.is_empty());
     let format = |row: &store::identity::LimitRow| {
         let value = limits.get(row.name).filter(|value| *value > 0)?;
         Some(format!("{} {}", amount(row.name, &value.into()), row.unit))
     };
     let set: Vec<String> = rates.chain(quota_rows()).filter_map(format).collect();
-    if set.is_empty() { "-".to_owned() } else { set.join(", ") }
-}
-
-/// Formats the limits of a key, user or team for one table cell. Burst limits appear only in `show`.
-pub(super) fn limits(row: &Value) -> String {
-    let rates = LIMITS.iter().filter(|limit| limit.quota().is_none() && !limit.unit.is_empty());
-    let set = rates.chain(quota_rows()).filter(|limit| row[limit.name].as_u64().is_some_and(|value| value > 0));
-    let set: Vec<String> =
-        set.map(|limit| format!("{} {}", amount(limit.name, &row[limit.name]), limit.unit)).collect();
     if set.is_empty() { "-".to_owned() } else { set.join(", ") }
 }
 
@@ -115,15 +97,14 @@ mod tests {
 
     #[test]
     fn limits_are_formatted_in_one_cell() {
-        let key =
-            json!({ "name": "app", "rps": 3, "rpm": 0, "tokens_per_day": 1000, "budget_nano_usd": 20_000_000_000_u64 });
-        assert_eq!(limits(&key), "3 req/s, 1,000 tokens/day, $20.00 per month");
-        assert_eq!(limits(&json!({ "rps": 0 })), "-");
+        let limits = Limits { rps: 3, tokens_per_day: 1000, budget_nano_usd: 20_000_000_000, ..Limits::default() };
+        assert_eq!(limits_cell(&limits), "3 req/s, 1,000 tokens/day, $20.00 per month");
+        assert_eq!(limits_cell(&Limits::default()), "-");
     }
 
     #[test]
     fn a_scope_is_shown_by_name_if_known() {
-        assert_eq!(scope(&json!({ "scope": "key:0a", "name": "app" })), "key:app");
-        assert_eq!(scope(&json!({ "scope": "key:0a", "name": null })), "key:0a");
+        assert_eq!(scope_cell("key:0a", Some("app")), "key:app");
+        assert_eq!(scope_cell("key:0a", None), "key:0a");
     }
 }

@@ -34,12 +34,6 @@ impl Output {
     }
 
     /// Prints the notes of a response, which flag applied changes that may be mistakes.
-    pub(super) fn notes(&self, shown: &Value) -> Result<(), Failure> {
-        let mut notes = shown["notes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        notes.try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
-    }
-
-    /// Prints the notes of a response, which flag applied changes that may be mistakes.
     pub(super) fn print_notes(&self, notes: &[String]) -> Result<(), Failure> {
         notes.iter().try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
     }

@@ -1,12 +1,10 @@
 //! Shared code for commands that analyze recorded requests: the time range options, and waiting for the response.
 
 use super::Context;
-use super::client::Call;
 use super::failure::Failure;
 use super::output::time_text;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::Value;
 use std::time::Duration;
 
 /// Which requests.
@@ -38,12 +36,6 @@ pub(super) async fn call_with_spinner<R: serde::de::DeserializeOwned>(
     request: admin_api::Request<R>,
     doing: &'static str,
 ) -> Result<admin_api::Response<R>, Failure> {
-    let json = send_with_spinner(context, request.into(), doing).await?;
-    json.try_into().map_err(|error| Failure::unexpected_response(&error))
-}
-
-/// Sends a request and shows a spinner while waiting.
-pub(super) async fn send_with_spinner(context: &Context, call: Call, doing: &'static str) -> Result<Value, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
     // An invalid template only affects the appearance.
     bar.set_style(
@@ -51,19 +43,14 @@ pub(super) async fn send_with_spinner(context: &Context, call: Call, doing: &'st
     );
     bar.set_message(doing);
     bar.enable_steady_tick(Duration::from_millis(200));
-    let answer = context.client.json(call.with_long_timeout()).await;
+    let response = context.client.call_slow(request).await;
     bar.finish_and_clear();
-    answer
+    response
 }
 
 /// Formats the time range that a response covers.
 pub(super) fn format_range(from: &str, to: &str) -> String {
     format!("From {} to {}", time_text(from), time_text(to))
-}
-
-/// Returns the entries of the list `name` in a response.
-pub(super) fn entries<'a>(answer: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
-    answer[name].as_array().into_iter().flatten()
 }
 
 /// Formats microseconds for a table cell.

@@ -1,6 +1,6 @@
 //! The input and output types of admin handlers. A handler can be routed to an endpoint only if their types match.
 
-use super::fields::{self, Fields};
+use super::fields::{self, body_fields, query_fields};
 use super::validation::{RequestType, parse, request_schema};
 use crate::error::{AdminError, json};
 use admin_api::{NoBody, NoQuery};
@@ -38,13 +38,13 @@ impl<S: Send + Sync, Q, B> FromRequest<S> for Input<Q, B> {
 impl<Q: RequestType, B: RequestType> Input<Q, B> {
     /// Parses the query parameters.
     pub(super) fn query(&self) -> Result<Q, AdminError> {
-        parse(Fields::from_query(&self.head.uri)?.into_object())
+        parse(query_fields(&self.head.uri)?)
     }
 
     /// Parses the query parameters and ignores unknown ones, for an endpoint that was released with that behavior.
     pub(super) fn lenient_query(&self) -> Result<Q, AdminError> {
         let schema = request_schema::<Q>();
-        let mut fields = Fields::from_query(&self.head.uri)?.into_object();
+        let mut fields = query_fields(&self.head.uri)?;
         fields.retain(|name, _| schema["properties"].get(name).is_some());
         parse(fields)
     }
@@ -57,12 +57,12 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
     /// Reads and parses the body, and also returns its bytes, which identify an idempotent request.
     pub(super) async fn body_with_bytes(&mut self) -> Result<(B, Bytes), AdminError> {
         let bytes = fields::read(std::mem::take(&mut self.body)).await?;
-        Ok((parse(Fields::read(&bytes)?.into_object())?, bytes))
+        Ok((parse(body_fields(&bytes)?)?, bytes))
     }
 
     /// Reads and parses a body that can exceed the usual size limit.
     pub(super) async fn large_body(&mut self, bytes_max: usize) -> Result<B, AdminError> {
-        parse(Fields::from_large_body(std::mem::take(&mut self.body), bytes_max).await?.into_object())
+        parse(body_fields(&fields::read_up_to(std::mem::take(&mut self.body), bytes_max).await?)?)
     }
 }
 

@@ -12,7 +12,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::sync::Arc;
-use store::identity::{LIMITS, Role};
+use store::identity::Role;
 
 /// An endpoint's description and the functions that return the schemas of its types.
 #[derive(Clone, Copy)]
@@ -23,20 +23,6 @@ pub(super) struct Contract {
     pub(super) body_name: fn() -> Cow<'static, str>,
     pub(super) response: fn(&mut SchemaGenerator) -> Schema,
 }
-
-/// The type of a body field or query parameter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Text,
-    Whole,
-    Signed,
-    Flag,
-    Texts,
-    Objects,
-    Table,
-}
-
-type Fields = Vec<(&'static str, Kind)>;
 
 /// The credential that a route requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,9 +51,7 @@ pub(super) struct Route {
     also: &'static [Role],
     /// The endpoint's types. Routes that implement an outside protocol, such as OAuth, have none.
     pub(super) contract: Option<Contract>,
-    pub(super) query: Fields,
-    pub(super) body: Fields,
-    pub(super) noted: AuditRule,
+    pub(super) audit: AuditRule,
     /// Whether the body contains a secret and must be omitted from the audit log.
     is_secret: bool,
     pub(super) handler: MethodRouter<Admin>,
@@ -84,12 +68,7 @@ pub(super) enum AuditRule {
     After(Option<&'static str>),
 }
 
-pub(super) fn route(
-    method: &'static str,
-    path: &'static str,
-    summary: &'static str,
-    handler: MethodRouter<Admin>,
-) -> Route {
+fn route(method: &'static str, path: &'static str, summary: &'static str, handler: MethodRouter<Admin>) -> Route {
     let role = Role::GatewayAdmin;
     Route {
         method,
@@ -99,9 +78,7 @@ pub(super) fn route(
         user_access: None,
         also: &[],
         contract: None,
-        query: Vec::new(),
-        body: Vec::new(),
-        noted: AuditRule::After(None),
+        audit: AuditRule::After(None),
         is_secret: false,
         handler,
     }
@@ -194,29 +171,29 @@ impl Route {
 
     /// Returns all roles that can use the route.
     pub(super) fn allowed_roles(&self) -> Vec<Role> {
-        let looks = self.method == "get" && self.role == Role::GatewayAdmin;
-        let may = |role: &Role| match role {
+        let is_readable = self.method == "get" && self.role == Role::GatewayAdmin;
+        let is_allowed = |role: &Role| match role {
             Role::RootAdmin => true,
             Role::GatewayAdmin => self.role == Role::GatewayAdmin,
-            Role::Auditor => looks,
+            Role::Auditor => is_readable,
             other => self.also.contains(other),
         };
-        Role::ALL.into_iter().filter(may).collect()
+        Role::ALL.into_iter().filter(is_allowed).collect()
     }
 
     /// Marks the route as writing its own audit entry.
     pub(super) fn self_audited(self) -> Self {
-        Self { noted: AuditRule::ByItself, ..self }
+        Self { audit: AuditRule::ByItself, ..self }
     }
 
     /// Marks the route as read-only, so that it is not audited.
     pub(super) fn read_only(self) -> Self {
-        Self { noted: AuditRule::Never, ..self }
+        Self { audit: AuditRule::Never, ..self }
     }
 
     /// Sets the action name under which the route's changes are audited.
     pub(super) fn audit_as(self, action: &'static str) -> Self {
-        Self { noted: AuditRule::After(Some(action)), ..self }
+        Self { audit: AuditRule::After(Some(action)), ..self }
     }
 
     /// Omits the request body from the audit log.
@@ -224,30 +201,16 @@ impl Route {
         Self { is_secret: true, ..self }
     }
 
-    pub(super) fn query(self, query: &[(&'static str, Kind)]) -> Self {
-        Self { query: query.to_vec(), ..self }
-    }
-
-    pub(super) fn body(self, body: &[(&'static str, Kind)]) -> Self {
-        Self { body: body.to_vec(), ..self }
-    }
-
     /// Returns the audit description for the route, or `None` if the router does not audit it.
     pub(super) fn audit_action(&self, admin: &Admin) -> Option<AuditAction> {
-        let AuditRule::After(action) = self.noted else { return None };
+        let AuditRule::After(action) = self.audit else { return None };
         let action = action.map_or_else(|| format!("{} {}", self.method, self.path), str::to_owned);
         let kind = self.path.trim_start_matches('/').split('/').next()?.trim_end_matches('s');
         (self.method != "get").then(|| AuditAction {
             admin: admin.clone(),
             action,
             kind,
-            has_body: !(self.body.is_empty() && self.body_fields().is_empty()) && !self.is_secret,
+            has_body: !self.body_fields().is_empty() && !self.is_secret,
         })
-    }
-
-    pub(super) fn limits(mut self) -> Self {
-        self.body.extend(LIMITS.iter().map(|row| (row.name, Kind::Whole)));
-        self.body.extend([("soft_quotas", Kind::Texts), ("time_zone", Kind::Text)]);
-        self
     }
 }

@@ -5,7 +5,6 @@ use engine::active_findings::Finding;
 use engine::price_lookup::first_target_price;
 use ledger::model::Scope;
 use parking_lot::Mutex;
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::db::sql::sql;
@@ -91,16 +90,6 @@ pub(super) fn note_for_key(admin: &Admin, key: &Caller) -> Option<String> {
 /// Returns the same warning for the keys of `owner`.
 pub(super) async fn note_for_owner(admin: &Admin, owner: Scope) -> Option<String> {
     warning(&find_exposure(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await.1)
-}
-
-// LEGACY: use `note_for_owner`.
-/// Adds the same warning for the keys of `owner` to the `notes` of a response.
-pub(super) async fn add_note(admin: &Admin, owner: Scope, shown: &mut Value) {
-    if let Some(note) = note_for_owner(admin, owner).await {
-        let mut notes = shown["notes"].as_array().cloned().unwrap_or_default();
-        notes.push(note.into());
-        shown["notes"] = notes.into();
-    }
 }
 
 /// Returns the names that were served yesterday or today through a pattern, and have no price. Only a request reveals such a name, for

@@ -285,7 +285,7 @@ async fn every_change_is_audited_once_with_its_actor() {
     }
     // Routes that write their own audit entry must be tested here. The route table audits all other routes.
     let own =
-        route_table::routes().into_iter().filter(|route| route.noted == crate::routes::route::AuditRule::ByItself);
+        route_table::routes().into_iter().filter(|route| route.audit == crate::routes::route::AuditRule::ByItself);
     // Price updates need a catalog and are audited by the price import. A refund needs recorded requests, so
     // `tests/it/decisions.rs` covers it.
     for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {
@@ -344,7 +344,7 @@ async fn the_openapi_document_lists_every_route_and_field() {
     let document = ask(&fixture, KEY, "GET", "/api/v1/openapi.json", &[], Value::Null).await.body;
     assert_eq!(document, openapi::document());
     let mut operations = 0;
-    for route in route_table::routes().into_iter().filter(|route| route.contract.is_some()) {
+    for route in route_table::routes() {
         let shown = format!("{}{}", crate::routes::route::ADMIN_PREFIX, route.path.replace("{*", "{"));
         let operation = &document["paths"][&shown][route.method];
         assert_eq!(operation["summary"], route.summary);
