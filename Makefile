@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -274,6 +274,9 @@ growth-short:
 admin-golden: ## Compare admin API and CLI responses with tests/golden/admin (ARGS=--help lists the options)
 	@$(CARGO) test --workspace --no-run --quiet
 	@python3 -B tests/admin-api/golden.py --bin "$${CARGO_TARGET_DIR:-target}/debug" $(ARGS)
+
+admin-client: ## Generate a Python client from the OpenAPI document, and manage a node with it (needs pip)
+	@CARGO="$(CARGO)" sh tests/admin-api/generated-client.sh
 
 monitoring: ## Run the dashboard and alert queries against three busy nodes (needs prometheus and promtool)
 	@command -v prometheus >/dev/null && command -v promtool >/dev/null || { \

@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [sdk, agents, frameworks, clouds]
+        suite: [sdk, agents, frameworks, clouds, admin-client]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -1,8 +1,8 @@
 //! The table of limits. All code that parses, stores, displays or updates the limits of keys, users and teams is driven
 //! by this table, including the CLI.
 //!
-//! A new limit needs a row here, a field in [`Limits`] (quotas share one field), a column (`migrations/`), and code
-//! that enforces it.
+//! A new limit needs a row here, a field in [`Limits`] (quotas share one field), a column (`migrations/`), a line
+//! in the admin API's `tenant_limits.rs`, and code that enforces it.
 
 use super::limits::Limits;
 use ledger::model::QuotaWindow::{Day, Hour, Month, Total, Week};
