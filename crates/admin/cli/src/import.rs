@@ -97,7 +97,7 @@ impl LitellmArgs {
             json!({ "counted": tenants.spent.len() })
         } else {
             let spent = record_spend(&client, &tenants).await?;
-            let usage = ImportUsageRequest { from: ORIGIN.to_owned(), rows: daily_usage(&source) };
+            let usage = ImportUsageRequest { from: ORIGIN.to_owned(), rows: daily_usage(&source)? };
             client.call(external_usage::IMPORT_USAGE.with_body(&usage)).await?;
             spent.json().clone()
         };
@@ -245,21 +245,32 @@ fn inline_profile(key: &SyncKey, tenants: &Tenants, dry_run: bool) -> SyncKey {
 }
 
 /// Returns the daily usage that LiteLLM recorded.
-fn daily_usage(source: &Source) -> Vec<ExternalUsage> {
+fn daily_usage(source: &Source) -> Result<Vec<ExternalUsage>, Failure> {
     let rows = source.rows("LiteLLM_DailyUserSpend").iter().filter(|row| row["api_requests"].as_u64() > Some(0));
     let day = |row: &Value| {
         let model = row["model_group"].as_str().filter(|name| !name.is_empty()).or_else(|| row["model"].as_str());
-        let count = |column: &str| row[column].as_u64().unwrap_or(0);
-        ExternalUsage {
+        let count = |column: &str| {
+            match &row[column] {
+            Value::Null => Ok(0),
+            value => value.as_u64().ok_or_else(|| {
+                Failure::Refused(format!(
+                    "Could not import LiteLLM's usage for {}: `{column}` is {value}, but it must be a whole number of 0 or \
+                     more. Correct the row in `LiteLLM_DailyUserSpend`, then run the import again.",
+                    row["date"]
+                ))
+            }),
+        }
+        };
+        Ok(ExternalUsage {
             day: row["date"].as_str().unwrap_or_default().to_owned(),
             sha256: row["api_key"].as_str().map(str::to_owned),
             model: Some(model.unwrap_or("unknown").to_owned()),
-            calls: count("api_requests"),
-            failed: count("failed_requests"),
-            input_tokens: count("prompt_tokens"),
-            output_tokens: count("completion_tokens"),
+            calls: count("api_requests")?,
+            failed: count("failed_requests")?,
+            input_tokens: count("prompt_tokens")?,
+            output_tokens: count("completion_tokens")?,
             cost_nano_usd: (row["spend"].as_f64().unwrap_or(0.0).max(0.0) * 1e9).round() as u64,
-        }
+        })
     };
     rows.map(day).collect()
 }
