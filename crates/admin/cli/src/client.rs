@@ -94,6 +94,11 @@ impl Call {
         Self { method: Method::GET, path, query, body: None, bytes: None, headers, patience: Duration::ZERO }
     }
 
+    /// Creates a DELETE request.
+    pub(super) fn delete(path: &[&str]) -> Self {
+        Self { method: Method::DELETE, ..Self::get(path) }
+    }
+
     /// Creates a POST request.
     pub(super) fn post(path: &[&str], body: &impl Serialize) -> Self {
         Self { method: Method::POST, body: Some(json(body)), ..Self::get(path) }

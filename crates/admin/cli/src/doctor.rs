@@ -213,7 +213,7 @@ mod tests {
             next: "start it".into(),
             ..Issue::default()
         };
-        let text = "critical  database_down, since 2026-12-21 08:00:00 UTC\n  the database does not response\n  \
+        let text = "critical  database_down, since 2026-12-21 08:00:00 UTC\n  the database does not answer\n  \
                     Impact: new keys\n  Next step: start it";
         assert_eq!(render_findings(&[finding]), text);
     }

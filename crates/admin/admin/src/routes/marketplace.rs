@@ -214,9 +214,5 @@ pub(super) async fn suppliers(
 /// Returns the marketplace's own report, including any fields that this release does not know.
 pub(super) async fn spend(State(admin): State<Admin>, _: Input) -> Outcome<MarketplaceSpend> {
     let report = admin.app.marketplace.spend_summary().await.map_err(marketplace_error)?;
-    let spend = serde_json::from_value(report).map_err(|cause| {
-        tracing::warn!(%cause, "failed to parse the marketplace's spend report");
-        marketplace_error("The marketplace returned a spend report in an unexpected format.".to_owned())
-    })?;
-    Ok(Reply::ok(&spend))
+    Ok(Reply::raw(crate::error::json(StatusCode::OK, &report)))
 }
