@@ -200,7 +200,6 @@ fn test_results_page(targets: &[TargetTest], back: &str) -> impl IntoResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde::Deserialize;
     use serde_json::json;
 
     fn parse_body(fields: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
