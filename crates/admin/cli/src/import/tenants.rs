@@ -330,7 +330,11 @@ impl Tenants {
                 self.spent.push(ExternalSpend {
                     scope: format!("key:{name}"),
                     quota: period.budget_name().to_owned(),
-                    period: budget["reset_at"].as_str().map(str::to_owned),
+                    period: match &budget["reset_at"] {
+                        Value::Null => None,
+                        Value::String(time) => Some(time.clone()),
+                        other => Some(other.to_string()),
+                    },
                     nano_usd: to_nano_usd(spent),
                 });
             }

@@ -113,11 +113,16 @@ fn settings_text(settings: &JsonObject) -> String {
 /// Formats the value of a setting. A whole number is a count, unless the key's suffix is a unit.
 fn setting_text(key: &str, value: &Value) -> String {
     match value.as_u64() {
-        Some(ms) if key.ends_with("_ms") => duration(ms.saturating_mul(1_000)),
+        Some(ms) if key.ends_with("_ms") => exact_duration(ms),
         Some(percent) if key.ends_with("_percent") => format!("{percent}%"),
         Some(number) => count(number),
         None => value.as_object().map_or_else(|| cell(value), settings_text),
     }
+}
+
+/// Formats a configured duration. Unlike a measurement, it is never rounded.
+fn exact_duration(ms: u64) -> String {
+    if ms > 0 && ms.is_multiple_of(1_000) { format!("{} s", count(ms / 1_000)) } else { format!("{} ms", count(ms)) }
 }
 
 /// Formats a table with one row for each test request.
@@ -148,5 +153,10 @@ mod tests {
         let rows: Vec<String> = setting_rows(settings.as_object().unwrap()).iter().map(|row| row.join(" ")).collect();
         let target = "target east: cached_input_percent 10%, max_tokens_per_min 2,000,000";
         assert_eq!(rows, ["max_rpm 1,200", "replicas find dns, keep_ms 60 s", target]);
+    }
+
+    #[test]
+    fn a_configured_duration_is_not_rounded() {
+        assert_eq!([0, 1_250, 150_000].map(exact_duration), ["0 ms", "1,250 ms", "150 s"]);
     }
 }
