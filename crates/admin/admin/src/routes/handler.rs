@@ -3,7 +3,7 @@
 use super::fields::{self, body_fields, query_fields};
 use super::validation::{RequestType, parse, request_schema};
 use crate::error::{AdminError, json};
-use admin_api::{NoBody, NoQuery};
+use admin_api::{JsonObject, NoBody, NoQuery};
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
@@ -60,9 +60,27 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
         Ok((parse(body_fields(&bytes)?)?, bytes))
     }
 
+    /// Reads the body and checks only its size and syntax, so that the handler can check permissions before the fields.
+    pub(super) async fn unvalidated_body(&mut self) -> Result<UnvalidatedBody<B>, AdminError> {
+        let bytes = fields::read(std::mem::take(&mut self.body)).await?;
+        Ok(UnvalidatedBody { fields: body_fields(&bytes)?, body_type: PhantomData })
+    }
+
     /// Reads and parses a body that can exceed the usual size limit.
     pub(super) async fn large_body(&mut self, bytes_max: usize) -> Result<B, AdminError> {
         parse(body_fields(&fields::read_up_to(std::mem::take(&mut self.body), bytes_max).await?)?)
+    }
+}
+
+/// A JSON body whose fields have yet to be parsed as `B`.
+pub(super) struct UnvalidatedBody<B> {
+    fields: JsonObject,
+    body_type: PhantomData<fn() -> B>,
+}
+
+impl<B: RequestType> UnvalidatedBody<B> {
+    pub(super) fn validate(self) -> Result<B, AdminError> {
+        parse(self.fields)
     }
 }
 

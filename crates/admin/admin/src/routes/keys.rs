@@ -85,10 +85,10 @@ pub(super) async fn update(
     mut input: BodyInput<UpdateKeyRequest>,
 ) -> Outcome<ApiKey> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
-    let body = input.body().await;
+    let body = input.unvalidated_body().await?;
     let current = find(&admin, &reference).await?;
     permissions::change_key(&admin, &who, &current).await?;
-    let UpdateKeyRequest { name, version, keep, settings } = body?;
+    let UpdateKeyRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
     let mut change = KeyChange { name, version, ..parse_settings(&admin, &who, Some(&current), settings).await? };
     if current.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {

@@ -120,9 +120,9 @@ pub(super) async fn set(
     mut input: BodyInput<SetQuotasRequest>,
 ) -> Outcome<ScopeQuotas> {
     // The body is received first, so that a slow client cannot delay the change after the permission check.
-    let request = input.body().await;
+    let request = input.unvalidated_body().await?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
-    let SetQuotasRequest { limits, models, version, keep } = request?;
+    let SetQuotasRequest { limits, models, version, keep } = request.validate()?;
     let limits = limit_fields::parse(&limits)?;
     let version = expected_version(version, &input.head.headers)?;
     time_rules::check_keep(&who, keep)?;

@@ -56,10 +56,10 @@ pub(in crate::routes) async fn update(
     mut input: BodyInput<UpdateTeamRequest>,
 ) -> Outcome<Team> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
-    let body = input.body().await;
+    let body = input.unvalidated_body().await?;
     let current = find(&admin, ScopeKind::Team, &reference).await?;
     permissions::change_owner(&admin, &who, &current).await?;
-    let UpdateTeamRequest { name, version, keep, settings } = body?;
+    let UpdateTeamRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
     let change = OwnerChange { name, version, ..parse_team_settings(&admin, settings)? };
     let (team, notes) = apply_change(&admin, &who, &current, &change, keep).await?;

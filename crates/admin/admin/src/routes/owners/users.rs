@@ -58,10 +58,10 @@ pub(in crate::routes) async fn update(
     mut input: BodyInput<UpdateUserRequest>,
 ) -> Outcome<User> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
-    let body = input.body().await;
+    let body = input.unvalidated_body().await?;
     let current = find(&admin, ScopeKind::User, &reference).await?;
     let ties = permissions::change_owner(&admin, &who, &current).await?;
-    let UpdateUserRequest { name, version, keep, settings } = body?;
+    let UpdateUserRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
     let change = OwnerChange { name, version, ..parse_user_settings(&admin, settings).await? };
     if let Some(team) = change.team {
