@@ -9,7 +9,7 @@ use admin_api::{ErrorResponse, JsonObject, Tag};
 use axum::response::Response;
 use http::StatusCode;
 use schemars::generate::{SchemaGenerator, SchemaSettings};
-use schemars::transform::RecursiveTransform;
+use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 use store::identity::Role;
@@ -32,7 +32,11 @@ pub(super) fn document() -> Value {
     // The defaults of response fields only help clients to read older responses. They say nothing about the API.
     let remove_defaults = RecursiveTransform(|schema: &mut schemars::Schema| drop(schema.remove("default")));
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS_PATH.into());
-    let mut responses = settings.for_serialize().with_transform(remove_defaults).into_generator();
+    // Some client generators cannot read `true` as the schema of an arbitrary value.
+    let mut replace_booleans = ReplaceBoolSchemas::default();
+    replace_booleans.skip_additional_properties = true;
+    let settings = settings.for_serialize().with_transform(remove_defaults).with_transform(replace_booleans);
+    let mut responses = settings.into_generator();
     let mut requests = JsonObject::new();
     let mut paths = json!({});
     let mut tags: Vec<Tag> = Vec::new();

@@ -5,11 +5,12 @@ use super::audit::AuditAction;
 use super::handler::Signature;
 use super::validation::{RequestType, request_schema};
 pub(super) use admin_api::ADMIN_PREFIX;
-use admin_api::{Endpoint, Operation};
+use admin_api::{Endpoint, NoBody, Operation};
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
+use std::any::TypeId;
 use std::borrow::Cow;
 use std::sync::Arc;
 use store::identity::Role;
@@ -20,6 +21,8 @@ pub(super) struct Contract {
     pub(super) operation: Operation,
     pub(super) query: fn() -> Arc<Value>,
     pub(super) body: fn() -> Arc<Value>,
+    /// Whether the endpoint takes a body. The router needs this at startup, when generating schemas would delay the node.
+    pub(super) has_body: bool,
     pub(super) body_name: fn() -> Cow<'static, str>,
     pub(super) response: fn(&mut SchemaGenerator) -> Schema,
 }
@@ -98,6 +101,7 @@ where
         operation,
         query: request_schema::<Q>,
         body: request_schema::<B>,
+        has_body: TypeId::of::<B>() != TypeId::of::<NoBody>(),
         body_name: B::schema_name,
         response: SchemaGenerator::subschema_for::<R>,
     };
@@ -210,7 +214,7 @@ impl Route {
             admin: admin.clone(),
             action,
             kind,
-            has_body: !self.body_fields().is_empty() && !self.is_secret,
+            has_body: self.contract.is_some_and(|contract| contract.has_body) && !self.is_secret,
         })
     }
 }

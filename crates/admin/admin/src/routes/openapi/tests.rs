@@ -25,6 +25,7 @@ fn every_admin_route_is_documented_under_a_unique_operation_id() {
     let mut ids = BTreeSet::new();
     for (route, contract) in documented_routes() {
         assert!(ids.insert(contract.operation.id), "{} is used twice", contract.operation.id);
+        assert_eq!(contract.has_body, !route.body_fields().is_empty(), "{}", contract.operation.id);
         assert_eq!(route.full_path(), contract.operation.full_path());
     }
 }
