@@ -69,8 +69,8 @@ pub(super) struct Limits {
     /// Maximum output tokens per minute, for providers that limit input and output separately.
     #[arg(long, alias = "output-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
     output_tpm: Option<u64>,
-    /// Maximum context length per request, counting both input and output tokens.
-    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS_HEADING)]
+    // The flag was released, so it is still accepted. The gateway rejects it and names the setting to use instead.
+    #[arg(long, value_name = "N", value_parser = count, hide = true)]
     context: Option<u64>,
     /// Number of tokens that can be used at once before the token rate limit applies. Use 0 for the default, which is
     /// four seconds' worth of the rate limit.
