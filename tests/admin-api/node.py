@@ -57,7 +57,13 @@ class Node:
         environment = {"HOME": str(self.folder), "TOKLIGENCE_ADMIN_KEY": key}
         command = [str(self.binaries / "gateway"), "--endpoint", self.url, "--timeout", "60s", *arguments]
         return subprocess.run(
-            command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True
+            command,
+            check=False,
+            cwd=self.folder,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
         )
 
     def is_ready(self) -> bool:
