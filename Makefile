@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -216,8 +216,10 @@ fmt-check: ## Check the formatting
 
 clippy: ## Lint the Rust code
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) clippy -p tokligence-node --features sabotage -- -D warnings
 	cd services/name-finder && $(CARGO) clippy --locked --all-targets -- -D warnings
+
+clippy-sabotage: ## Lint the deliberate defects that `make jepsen-self-test` enables
+	$(CARGO) clippy -p tokligence-node --features sabotage -- -D warnings
 
 lint-scripts: ## Lint and type-check the Python and shell scripts
 	@sh tests/lint/run.sh

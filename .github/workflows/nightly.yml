@@ -1,4 +1,5 @@
-# Tests the gateway against the latest releases of the official SDKs, coding agents and client frameworks.
+# Tests the gateway against the latest releases of the official SDKs, coding agents and client frameworks, and runs the
+# checks that are too slow for every pull request.
 name: nightly
 
 on:
@@ -14,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [sdk, agents, frameworks, clouds, admin-client]
+        suite: [sdk, agents, frameworks, clouds, admin-client, clippy-sabotage]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
