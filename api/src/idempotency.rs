@@ -123,7 +123,7 @@ async fn claim_key(
             Ok(Some(kept)) => return Ok(KeyClaim::Answered(kept)),
             Ok(None) => empty = Some(request),
             Err(cause) => {
-                tracing::warn!(request_id = %context.arrival.id, cause, "failed to fetch the stored response for an idempotency key");
+                tracing::warn!(request_id = %context.arrival.id, cause = cause.to_string(), "failed to fetch the stored response for an idempotency key");
                 return Err(Error::OutcomeUnknown);
             }
         }

@@ -28,6 +28,29 @@ pub struct Backup {
     pub files: Files,
 }
 
+/// The reason that a backup file could not be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BackupError {
+    /// The file ends early.
+    #[error("the file is too short to be a backup")]
+    Truncated,
+    /// The file does not start with the magic bytes.
+    #[error("the file is not a cluster backup")]
+    NotABackup,
+    /// The header is corrupt.
+    #[error("the backup header does not match its checksum")]
+    CorruptHeader,
+    /// This release does not know the format version.
+    #[error("the backup has format version {0}, but this release supports only versions up to {VERSION_WITH_FILES}")]
+    UnsupportedVersion(u32),
+    /// One of the additional files is corrupt.
+    #[error("a file in the backup does not match its checksum")]
+    CorruptFile,
+    /// The snapshot cannot be decoded.
+    #[error("the snapshot in the backup {0}")]
+    InvalidSnapshot(String),
+}
+
 impl Backup {
     /// Returns this backup with its additional files replaced by `files`.
     #[must_use]
@@ -50,31 +73,25 @@ impl Backup {
     ///
     /// # Errors
     /// Returns an error if the file is not a backup, is truncated or corrupt, or has an unsupported format version.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let cut = || "the file is too short to be a backup".to_owned();
-        let (magic, rest) = bytes.split_first_chunk::<8>().ok_or_else(cut)?;
+    pub fn decode(bytes: &[u8]) -> Result<Self, BackupError> {
+        let (magic, rest) = bytes.split_first_chunk::<8>().ok_or(BackupError::Truncated)?;
         if magic != MAGIC {
-            return Err("the file is not a cluster backup".to_owned());
+            return Err(BackupError::NotABackup);
         }
-        let (named, rest) = rest.split_first_chunk::<20>().ok_or_else(cut)?;
-        let (crc, rest) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
+        let (named, rest) = rest.split_first_chunk::<20>().ok_or(BackupError::Truncated)?;
+        let (crc, rest) = rest.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
         if u32::from_le_bytes(*crc) != crc32fast::hash(named) {
-            return Err("the backup header does not match its checksum".to_owned());
+            return Err(BackupError::CorruptHeader);
         }
-        let (version, cluster_id) = named.split_first_chunk::<4>().ok_or_else(cut)?;
+        let (version, cluster_id) = named.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
         let version = u32::from_le_bytes(*version);
         let (files, rest) = match version {
             VERSION => (BTreeMap::new(), rest),
             VERSION_WITH_FILES => decode_files(rest)?,
-            _ => {
-                return Err(format!(
-                    "the backup has format version {version}, but this release supports only versions up to \
-                 {VERSION_WITH_FILES}"
-                ));
-            }
+            _ => return Err(BackupError::UnsupportedVersion(version)),
         };
-        let cluster_id = cluster_id.try_into().map_err(|_| cut())?;
-        let snapshot = snapshot::decode(rest).map_err(|why| format!("the snapshot in the backup {why}"))?;
+        let cluster_id = cluster_id.try_into().map_err(|_| BackupError::Truncated)?;
+        let snapshot = snapshot::decode(rest).map_err(BackupError::InvalidSnapshot)?;
         Ok(Self { cluster_id, snapshot, files })
     }
 
@@ -118,20 +135,20 @@ fn encode_files(files: &Files) -> Vec<u8> {
 }
 
 /// Decodes the additional files, and returns them with the remaining bytes.
-fn decode_files(bytes: &[u8]) -> Result<(Files, &[u8]), String> {
-    let cut = || "the file is too short to be a backup".to_owned();
-    let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or_else(cut)?;
+fn decode_files(bytes: &[u8]) -> Result<(Files, &[u8]), BackupError> {
+    let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
     let mut files = BTreeMap::new();
     for _ in 0..u32::from_le_bytes(*count) {
-        let (name_length, after) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
-        let (length, _) = after.split_first_chunk::<8>().ok_or_else(cut)?;
+        let (name_length, after) = rest.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
+        let (length, _) = after.split_first_chunk::<8>().ok_or(BackupError::Truncated)?;
         let name_end = 12 + u32::from_le_bytes(*name_length) as usize;
-        let length = usize::try_from(u64::from_le_bytes(*length)).map_err(|_| cut())?;
-        let (whole, after) = name_end.checked_add(length).and_then(|end| rest.split_at_checked(end)).ok_or_else(cut)?;
-        let (crc, after) = after.split_first_chunk::<4>().ok_or_else(cut)?;
+        let length = usize::try_from(u64::from_le_bytes(*length)).map_err(|_| BackupError::Truncated)?;
+        let (whole, after) =
+            name_end.checked_add(length).and_then(|end| rest.split_at_checked(end)).ok_or(BackupError::Truncated)?;
+        let (crc, after) = after.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
         let name = std::str::from_utf8(&whole[12..name_end]).unwrap_or_default().to_owned();
         if u32::from_le_bytes(*crc) != crc32fast::hash(whole) {
-            return Err("a file in the backup does not match its checksum".to_owned());
+            return Err(BackupError::CorruptFile);
         }
         files.insert(name, whole[name_end..].to_vec());
         rest = after;

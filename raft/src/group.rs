@@ -42,7 +42,7 @@ use crate::backup::Backup;
 use crate::fault::Fault;
 use crate::identity::{ClusterId, Identity};
 use crate::leader::LeaderInbox;
-use crate::network::{self, Dialer, PeerCredentials, PeerService, ResponseSource};
+use crate::network::{self, Dialer, FetchError, PeerCredentials, PeerService, ResponseSource};
 use crate::replaced_clusters::{ReplacedClusters, ReplacementStatus};
 use crate::snapshot::Snapshots;
 use crate::state_machine::{ApplyResult, Machine};
@@ -461,11 +461,11 @@ impl Participant {
     /// # Errors
     /// Returns an error if `node` is not a member or the request fails. In that case, it is unknown whether the node
     /// has the data.
-    pub fn fetch(&self, node: NodeId, name: [u8; 16]) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+    pub fn fetch(&self, node: NodeId, name: [u8; 16]) -> BoxFuture<'_, Result<Option<Vec<u8>>, FetchError>> {
         Box::pin(async move {
-            let address = self.member_address(node).ok_or_else(|| format!("node {node} is not a cluster member"))?;
+            let address = self.member_address(node).ok_or(FetchError::NotMember(node))?;
             let fetched = network::fetch(self.dial(), node, &address, name).await;
-            fetched.map_err(|status| format!("node {node}: {}", status.message()))
+            fetched.map_err(|status| FetchError::Failed(node, status.message().to_owned()))
         })
     }
 

@@ -29,12 +29,13 @@ mod tests;
 mod types;
 pub mod upgrade;
 
-pub use backup::Backup;
+pub use backup::{Backup, BackupError};
 pub use group::Group;
 pub use identity::Identity;
 pub use leader::{Leader, ProposeError};
 pub use network::{
-    KnownSetting, ResponseSource, Setting, Settings, SettingsMessage, TlsFiles, Version, certificate_node_id,
+    ExchangeError, FetchError, KnownSetting, MergeError, ResponseSource, Setting, Settings, SettingsMessage, TlsFiles,
+    Version, certificate_node_id,
 };
 pub use replaced_clusters::ReplacementStatus;
 pub use replica::{Replica, Versions};

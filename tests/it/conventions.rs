@@ -3,6 +3,7 @@
 use crate::tidy::{files, is_test};
 use regex::Regex;
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 const TOP_LEVEL_FOLDERS_MAX: usize = 12;
 
@@ -92,6 +93,60 @@ fn only_listed_functions_are_long() {
     assert!(unlisted.is_empty(), "split these functions: {unlisted:#?}");
     let unused: Vec<_> = listed.difference(&long).collect();
     assert!(unused.is_empty(), "remove these entries from LONG_FUNCTIONS: {unused:#?}");
+}
+
+/// Returns the names of the `pub` functions, `pub` type aliases and methods of `pub` traits whose result has `String`
+/// as its error type. It relies on rustfmt to align a trait's closing brace.
+fn items_with_string_errors(code: &str) -> Vec<&str> {
+    static PATTERNS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
+        // An array type contains a semicolon, which does not end the signature.
+        let item = r"(?:(?:const )?(?:async )?fn|type) ([A-Za-z0-9_]+)((?:[^{;]|; )*)";
+        [format!("(?m)^ *pub {item}"), r"(?ms)^pub trait [^{]*\{$.*?^\}".to_owned(), format!("(?m)^    {item}")]
+            .map(|pattern| Regex::new(&pattern).unwrap())
+    });
+    let [public_item, public_trait, method] = &*PATTERNS;
+    let methods = public_trait.find_iter(code).flat_map(|body| method.captures_iter(body.as_str()));
+    let items = public_item.captures_iter(code).chain(methods);
+    items.filter(|item| has_string_error(&item[2])).map(|item| item.get(1).unwrap().as_str()).collect()
+}
+
+/// Returns whether a signature contains a `Result` whose second type argument is `String`.
+fn has_string_error(signature: &str) -> bool {
+    let signature: String = signature.replace("->", "").split_whitespace().collect();
+    signature.match_indices("Result<").any(|(start, name)| {
+        let arguments = &signature[start + name.len()..];
+        let mut depth = 0;
+        let end = arguments.find(|sign| {
+            depth += i32::from(matches!(sign, '<' | '(')) - i32::from(matches!(sign, '>' | ')'));
+            depth < 0
+        });
+        end.is_some_and(|end| arguments[..end].trim_end_matches(',').ends_with(",String"))
+    })
+}
+
+#[test]
+fn string_errors_are_found_only_in_public_signatures() {
+    for (code, is_found) in [
+        ("pub fn f(id: [u8; 16]) -> Result<(), String> {", true),
+        ("    pub async fn f(\n        a: u8,\n    ) -> BoxFuture<'_, Result<(u8, Vec<u8>), String>> {", true),
+        ("pub type Outcome<T> = Result<T, String>;", true),
+        ("pub trait Store {\n    fn f(&self) -> Result<u8, String>;\n}", true),
+        ("pub(crate) fn f() -> Result<(), String> {", false),
+        ("pub fn f() -> Result<BTreeMap<u8, String>, Error> {", false),
+        ("pub fn f() -> io::Result<(u8, String)> {", false),
+    ] {
+        assert_eq!(!items_with_string_errors(code).is_empty(), is_found, "{code}");
+    }
+}
+
+#[test]
+fn public_functions_return_typed_errors() {
+    let mut problems = Vec::new();
+    for (path, text) in sources().iter().filter(|(path, _)| !is_test(path)) {
+        let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap();
+        problems.extend(items_with_string_errors(code).into_iter().map(|name| format!("{path}: {name}")));
+    }
+    assert!(problems.is_empty(), "return an error type instead of `String`, or use `pub(crate)`: {problems:#?}");
 }
 
 #[test]

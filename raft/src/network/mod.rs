@@ -29,9 +29,9 @@ pub(crate) use leader_stream::{LeaderConnection, Routes, propose, read_index};
 pub(crate) use members::{ChangeResult, adopt_all, change, ping, status};
 pub(crate) use peer_credentials::PeerCredentials;
 pub(crate) use server::{PeerListener, PeerService, listen, serve};
-pub use settings_exchange::{KnownSetting, Setting, Settings, SettingsMessage, Version};
-pub use stored_responses::ResponseSource;
+pub use settings_exchange::{ExchangeError, KnownSetting, MergeError, Setting, Settings, SettingsMessage, Version};
 pub(crate) use stored_responses::fetch;
+pub use stored_responses::{FetchError, ResponseSource};
 pub use tls::{CertExpiry, TlsFiles, certificate_node_id, check_files};
 pub(crate) use tls::{Pem, RENEWAL_HINT, Tls};
 

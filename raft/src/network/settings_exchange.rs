@@ -96,6 +96,28 @@ impl SettingsMessage {
     }
 }
 
+/// The error for a message that this node could not handle. The sender receives the text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct MergeError(pub String);
+
+/// The reason that a settings exchange returned no response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExchangeError {
+    /// The message was not sent, because the node is not in the cluster.
+    #[error("the node is not a cluster member")]
+    NotMember,
+    /// The node's release has no settings exchange.
+    #[error("the node runs an older release that does not support this request")]
+    Unsupported,
+    /// The node did not respond in time.
+    #[error("the request to the node timed out")]
+    TimedOut,
+    /// The connection failed, or the node returned an error.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// A node's store of shared settings.
 pub trait Settings: Send + Sync + fmt::Debug {
     /// Stores the settings in `message` that are newer than the local ones.
@@ -104,7 +126,7 @@ pub trait Settings: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// Returns an error if the settings were not stored.
-    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>>;
+    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, MergeError>>;
 }
 
 impl Participant {
@@ -119,9 +141,9 @@ impl Participant {
         node: NodeId,
         message: SettingsMessage,
         within: Duration,
-    ) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    ) -> BoxFuture<'_, Result<SettingsMessage, ExchangeError>> {
         Box::pin(async move {
-            let address = self.member_address(node).ok_or("the node is not a cluster member")?;
+            let address = self.member_address(node).ok_or(ExchangeError::NotMember)?;
             let call = async {
                 let client = MembersClient::new(self.dial().persistent(node, &address, Lane::Exchange)?);
                 let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -130,17 +152,17 @@ impl Participant {
             };
             match tokio::time::timeout(self.dial().round_trips().timeout(node, within), call).await {
                 Ok(Ok(answer)) => Ok(answer.into()),
-                Ok(Err(status)) => Err(error_message(&status)),
-                Err(_) => Err("the request to the node timed out".to_owned()),
+                Ok(Err(status)) => Err(exchange_error(&status)),
+                Err(_) => Err(ExchangeError::TimedOut),
             }
         })
     }
 }
 
-fn error_message(status: &Status) -> String {
+fn exchange_error(status: &Status) -> ExchangeError {
     match status.code() {
-        Code::Unimplemented => "the node runs an older release that does not support this request".to_owned(),
-        _ => status.message().to_owned(),
+        Code::Unimplemented => ExchangeError::Unsupported,
+        _ => ExchangeError::Failed(status.message().to_owned()),
     }
 }
 
@@ -158,7 +180,7 @@ impl PeerService {
         let settings: &Arc<dyn Settings> =
             self.settings.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
         let answer = settings.merge(request.into_inner().into()).await;
-        answer.map(|message| Response::new(message.into())).map_err(Status::internal)
+        answer.map(|message| Response::new(message.into())).map_err(|error| Status::internal(error.0))
     }
 }
 
@@ -241,10 +263,10 @@ mod tests {
     #[test]
     fn a_member_with_an_older_build_is_recognized() {
         assert_eq!(
-            error_message(&Status::unimplemented("")),
+            exchange_error(&Status::unimplemented("")).to_string(),
             "the node runs an older release that does not support this request"
         );
-        assert_eq!(error_message(&Status::unavailable("this node is starting")), "this node is starting");
+        assert_eq!(exchange_error(&Status::unavailable("this node is starting")).to_string(), "this node is starting");
     }
 
     #[test]

@@ -20,6 +20,17 @@ pub trait ResponseSource: Send + Sync + fmt::Debug {
     fn fetch(&self, name: [u8; 16]) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send + '_>>;
 }
 
+/// The reason that a stored response could not be fetched from a node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FetchError {
+    /// The node is not in the cluster.
+    #[error("node {0} is not a cluster member")]
+    NotMember(NodeId),
+    /// The connection failed, or the node returned an error.
+    #[error("node {0}: {1}")]
+    Failed(NodeId, String),
+}
+
 /// Fetches a stored response from a member, without a timeout.
 pub(crate) async fn fetch(
     dial: &Dialer,

@@ -77,7 +77,8 @@ impl Market {
         for _ in 0..PAGES_MAX {
             let url = format!("{}/api/v1/admin/keys{after}", gateway.url.trim_end_matches('/'));
             let headers = HeaderMap::from_iter([(AUTHORIZATION, bearer.clone())]);
-            let (status, body) = self.suppliers.get(&url, headers, REQUEST_TIMEOUT).await?;
+            let (status, body) =
+                self.suppliers.get(&url, headers, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
             let mut said: Value = serde_json::from_slice(&body).unwrap_or_default();
             if !status.is_success() {
                 return Err(format!("HTTP status {}", status.as_u16()));

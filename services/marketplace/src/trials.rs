@@ -179,7 +179,11 @@ impl Market {
                 None
             }
             Err(cause) => {
-                tracing::info!(endpoint = of.endpoint, cause, "a trial request to a supplier failed");
+                tracing::info!(
+                    endpoint = of.endpoint,
+                    cause = cause.to_string(),
+                    "a trial request to a supplier failed"
+                );
                 None
             }
         };

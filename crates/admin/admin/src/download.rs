@@ -12,7 +12,8 @@ use std::time::Duration;
 pub(crate) fn fetch_text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<String, String>> {
     Box::pin(async move {
         let said = |error: reqwest::Error| error.without_url().to_string();
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(within);
+        let tls = net::tls::config().map_err(|error| error.to_string())?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(within);
         let answer = http.build().map_err(said)?.get(url).send().await;
         let mut body = answer.and_then(reqwest::Response::error_for_status).map_err(said)?.bytes_stream();
         let mut text = Vec::new();

@@ -3,95 +3,159 @@
 //! The requests travel in the settings exchange. Older builds use that exchange only for settings and do not respond to
 //! these requests.
 
+use admin_api::diagnostics::activity::Activity;
+use admin_api::diagnostics::rejections::Rejection;
+use engine::active_findings::Finding;
+use engine::screening::examples::Example;
 use futures_util::future::join_all;
 use raft::{Leader, SettingsMessage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use store::identity::parse_id;
 
 /// A call to another node. Its arguments are part of its wire name, and its response is JSON.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PeerCall {
-    /// Returns the node's running, queued and rejected requests by API key.
-    Activity,
-    /// Returns the sizes of the node's response caches.
-    CacheSizes,
-    /// Returns one checksum of all models in the node's configuration file.
-    ConfigChecksum,
-    /// Returns a hash of each model in the node's configuration file.
-    ConfigModels,
-    /// Returns the database that the node uses.
-    Database,
-    /// Returns the node's `doctor` findings.
-    Findings,
-    /// Returns examples of the node's guardrail matches.
-    GuardrailExamples,
-    /// Returns the capacity that the node holds in each pool.
-    LeasedCapacity,
-    /// Returns the IDs of the members that respond to the node.
-    ReachableNodes,
-    /// Reloads the cache settings and clears one cache. Returns whether the reload succeeded.
-    InvalidateCache { id: [u8; 16] },
-    /// Returns the node's recent rejections. The filter stays text, because the response must repeat it exactly.
-    Rejections { filter_json: String },
-}
+pub(crate) trait PeerCall {
+    /// The type that the responder sends and the caller receives.
+    type Response: Serialize + DeserializeOwned;
 
-impl PeerCall {
     /// Returns the call's wire name, which older releases depend on.
-    fn name(&self) -> String {
-        match self {
-            Self::Activity => "activity/".to_owned(),
-            Self::CacheSizes => "caches/".to_owned(),
-            Self::ConfigChecksum => "file-models/sum".to_owned(),
-            Self::ConfigModels => "file-models/each".to_owned(),
-            Self::Database => "database/own".to_owned(),
-            Self::Findings => "doctor/findings".to_owned(),
-            Self::GuardrailExamples => "firewall-examples".to_owned(),
-            Self::LeasedCapacity => "capacity/held".to_owned(),
-            Self::ReachableNodes => "doctor/reached".to_owned(),
-            Self::InvalidateCache { id } => format!("caches/{}", hex::encode(id)),
-            Self::Rejections { filter_json } => format!("refusals/{filter_json}"),
-        }
-    }
+    fn name(&self) -> String;
 
-    /// Parses a wire name. Returns `None` if this release has no such call.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
-        Some(match name {
-            "activity/" => Self::Activity,
-            "caches/" => Self::CacheSizes,
-            "file-models/sum" => Self::ConfigChecksum,
-            "file-models/each" => Self::ConfigModels,
-            "database/own" => Self::Database,
-            "doctor/findings" => Self::Findings,
-            "firewall-examples" => Self::GuardrailExamples,
-            "capacity/held" => Self::LeasedCapacity,
-            "doctor/reached" => Self::ReachableNodes,
-            _ => match name.split_once('/')? {
-                ("caches", id) => Self::InvalidateCache { id: parse_id(id)? },
-                ("refusals", filter) => Self::Rejections { filter_json: filter.to_owned() },
-                _ => return None,
-            },
-        })
-    }
-
+    /// Builds the request of this call.
     fn request(&self) -> SettingsMessage {
         SettingsMessage::request(&self.name(), Vec::new())
     }
 
     /// Builds the response to this call.
-    pub(crate) fn response(&self, body: &impl Serialize) -> SettingsMessage {
+    fn response(&self, body: &Self::Response) -> SettingsMessage {
         SettingsMessage::response(&self.name(), serde_json::to_vec(body).unwrap_or_default())
+    }
+}
+
+/// Defines calls that have no arguments, each as `Type("wire name") -> Response;`.
+macro_rules! calls_without_arguments {
+    ($($(#[$doc:meta])* $call:ident($name:literal) -> $response:ty;)*) => {$(
+        $(#[$doc])*
+        #[derive(Debug, PartialEq, Eq)]
+        pub(crate) struct $call;
+
+        impl $call {
+            const NAME: &str = $name;
+        }
+
+        impl PeerCall for $call {
+            type Response = $response;
+
+            fn name(&self) -> String {
+                Self::NAME.to_owned()
+            }
+        }
+    )*};
+}
+
+calls_without_arguments! {
+    /// Returns the node's running, queued and rejected requests by API key.
+    ActivityCall("activity/") -> Activity;
+    /// Returns the sizes of the node's response caches.
+    CacheSizesCall("caches/") -> BTreeMap<String, (u64, u64)>;
+    /// Returns one checksum of all models in the node's configuration file.
+    ConfigChecksumCall("file-models/sum") -> String;
+    /// Returns a hash of each model in the node's configuration file.
+    ConfigModelsCall("file-models/each") -> BTreeMap<String, String>;
+    /// Returns the node's `doctor` findings.
+    FindingsCall("doctor/findings") -> Vec<(String, Finding)>;
+    /// Returns examples of the node's guardrail matches.
+    GuardrailExamplesCall("firewall-examples") -> Vec<Example>;
+    /// Returns the capacity that the node holds in each pool.
+    LeasedCapacityCall("capacity/held") -> Vec<Vec<u64>>;
+    /// Returns the IDs of the members that respond to the node.
+    ReachableNodesCall("doctor/reached") -> Vec<u64>;
+}
+
+/// Returns the database that the node uses. `cluster/database_check.rs` implements [`PeerCall`] for this type, because
+/// it defines the response.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct DatabaseCall;
+
+impl DatabaseCall {
+    pub(crate) const NAME: &str = "database/own";
+}
+
+/// Reloads the cache settings and clears one cache. Returns whether the reload succeeded.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct InvalidateCacheCall {
+    pub(crate) id: [u8; 16],
+}
+
+impl PeerCall for InvalidateCacheCall {
+    type Response = bool;
+
+    fn name(&self) -> String {
+        format!("caches/{}", hex::encode(self.id))
+    }
+}
+
+/// Returns the node's recent rejections. The filter stays text, because the response must repeat it exactly.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct RejectionsCall {
+    pub(crate) filter_json: String,
+}
+
+impl PeerCall for RejectionsCall {
+    type Response = Vec<Rejection>;
+
+    fn name(&self) -> String {
+        format!("refusals/{}", self.filter_json)
+    }
+}
+
+/// A call that this node has received.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum IncomingCall {
+    Activity(ActivityCall),
+    CacheSizes(CacheSizesCall),
+    ConfigChecksum(ConfigChecksumCall),
+    ConfigModels(ConfigModelsCall),
+    Database(DatabaseCall),
+    Findings(FindingsCall),
+    GuardrailExamples(GuardrailExamplesCall),
+    LeasedCapacity(LeasedCapacityCall),
+    ReachableNodes(ReachableNodesCall),
+    InvalidateCache(InvalidateCacheCall),
+    Rejections(RejectionsCall),
+}
+
+impl IncomingCall {
+    /// Parses a wire name. Returns `None` if this release has no such call.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Some(match name {
+            ActivityCall::NAME => Self::Activity(ActivityCall),
+            CacheSizesCall::NAME => Self::CacheSizes(CacheSizesCall),
+            ConfigChecksumCall::NAME => Self::ConfigChecksum(ConfigChecksumCall),
+            ConfigModelsCall::NAME => Self::ConfigModels(ConfigModelsCall),
+            DatabaseCall::NAME => Self::Database(DatabaseCall),
+            FindingsCall::NAME => Self::Findings(FindingsCall),
+            GuardrailExamplesCall::NAME => Self::GuardrailExamples(GuardrailExamplesCall),
+            LeasedCapacityCall::NAME => Self::LeasedCapacity(LeasedCapacityCall),
+            ReachableNodesCall::NAME => Self::ReachableNodes(ReachableNodesCall),
+            _ => match name.split_once('/')? {
+                ("caches", id) => Self::InvalidateCache(InvalidateCacheCall { id: parse_id(id)? }),
+                ("refusals", filter) => Self::Rejections(RejectionsCall { filter_json: filter.to_owned() }),
+                _ => return None,
+            },
+        })
     }
 }
 
 /// Sends a request to every other member and returns the responses by node. A node that does not respond in time has
 /// `None`.
-pub(crate) async fn query_all<T: DeserializeOwned>(
+pub(crate) async fn query_all<C: PeerCall>(
     leader: &Leader,
-    call: PeerCall,
+    call: C,
     within: Duration,
-) -> Vec<(u64, Option<T>)> {
+) -> Vec<(u64, Option<C::Response>)> {
     let group = leader.group();
     let own = group.identity().node_id;
     let others = group.members().into_iter().map(|member| member.id).filter(|&id| id != own).collect();
@@ -99,16 +163,17 @@ pub(crate) async fn query_all<T: DeserializeOwned>(
 }
 
 /// Sends the same request to each of `nodes`. A node that does not respond in time has no result.
-pub(crate) async fn query_nodes<T: DeserializeOwned>(
+pub(crate) async fn query_nodes<C: PeerCall>(
     leader: &Leader,
     nodes: Vec<u64>,
-    call: PeerCall,
+    call: C,
     within: Duration,
-) -> Vec<(u64, Option<T>)> {
+) -> Vec<(u64, Option<C::Response>)> {
     let group = leader.group();
     let name = call.name();
+    let request = call.request();
     let responses = nodes.into_iter().map(async |id| {
-        let response = group.exchange(id, call.request(), within).await.ok();
+        let response = group.exchange(id, request.clone(), within).await.ok();
         let body = response.and_then(|response| response.into_body(&name));
         (id, body.and_then(|body| serde_json::from_slice(&body).ok()))
     });
@@ -120,27 +185,35 @@ mod tests {
     use super::*;
     use raft::{KnownSetting, Setting, Version};
 
+    #[track_caller]
+    fn assert_name<C: PeerCall>(call: C, incoming: fn(C) -> IncomingCall, name: &str) {
+        let known =
+            vec![KnownSetting { name: name.into(), version: Version { number: 0, node: 0 }, is_overruled: false }];
+        assert_eq!(call.request(), SettingsMessage { given: Vec::new(), known });
+        assert_eq!(IncomingCall::parse(name), Some(incoming(call)));
+    }
+
     #[test]
     fn calls_keep_their_released_names_and_envelopes() {
+        assert_name(ActivityCall, IncomingCall::Activity, "activity/");
+        assert_name(CacheSizesCall, IncomingCall::CacheSizes, "caches/");
+        assert_name(ConfigChecksumCall, IncomingCall::ConfigChecksum, "file-models/sum");
+        assert_name(ConfigModelsCall, IncomingCall::ConfigModels, "file-models/each");
+        assert_name(DatabaseCall, IncomingCall::Database, "database/own");
+        assert_name(FindingsCall, IncomingCall::Findings, "doctor/findings");
+        assert_name(GuardrailExamplesCall, IncomingCall::GuardrailExamples, "firewall-examples");
+        assert_name(LeasedCapacityCall, IncomingCall::LeasedCapacity, "capacity/held");
+        assert_name(ReachableNodesCall, IncomingCall::ReachableNodes, "doctor/reached");
+        let invalidate = InvalidateCacheCall { id: [0xab; 16] };
+        assert_name(invalidate, IncomingCall::InvalidateCache, "caches/abababababababababababababababab");
+        let rejections = RejectionsCall { filter_json: r#"{"key":"a/b"}"#.into() };
+        assert_name(rejections, IncomingCall::Rejections, r#"refusals/{"key":"a/b"}"#);
+    }
+
+    #[test]
+    fn a_response_is_json_under_the_name_of_its_call() {
         let version = Version { number: 0, node: 0 };
-        for (call, name) in [
-            (PeerCall::Activity, "activity/"),
-            (PeerCall::CacheSizes, "caches/"),
-            (PeerCall::ConfigChecksum, "file-models/sum"),
-            (PeerCall::ConfigModels, "file-models/each"),
-            (PeerCall::Database, "database/own"),
-            (PeerCall::Findings, "doctor/findings"),
-            (PeerCall::GuardrailExamples, "firewall-examples"),
-            (PeerCall::LeasedCapacity, "capacity/held"),
-            (PeerCall::ReachableNodes, "doctor/reached"),
-            (PeerCall::InvalidateCache { id: [0xab; 16] }, "caches/abababababababababababababababab"),
-            (PeerCall::Rejections { filter_json: r#"{"key":"a/b"}"#.into() }, r#"refusals/{"key":"a/b"}"#),
-        ] {
-            let known = vec![KnownSetting { name: name.into(), version, is_overruled: false }];
-            assert_eq!(call.request(), SettingsMessage { given: Vec::new(), known });
-            let given = vec![Setting { name: name.into(), version, body: b"[1]".to_vec() }];
-            assert_eq!(call.response(&[1]), SettingsMessage { given, known: Vec::new() });
-            assert_eq!(PeerCall::parse(name), Some(call));
-        }
+        let given = vec![Setting { name: "doctor/reached".into(), version, body: b"[1]".to_vec() }];
+        assert_eq!(ReachableNodesCall.response(&vec![1]), SettingsMessage { given, known: Vec::new() });
     }
 }

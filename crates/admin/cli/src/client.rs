@@ -172,7 +172,8 @@ impl Client {
     /// Creates a client. `timeout` applies to each response.
     pub(super) fn new(endpoints: Endpoints, admin_key: Option<String>, timeout: Duration) -> Result<Self, Failure> {
         let failed = |why: String| Failure::Refused(format!("Could not start the HTTP client: {why}."));
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config().map_err(failed)?);
+        let tls = net::tls::config().map_err(|error| failed(error.to_string()))?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let http = http.no_proxy().connect_timeout(timeout).build().map_err(|error| failed(error.to_string()))?;
         // A key from a file or a mounted secret ends with a line break.
         let admin_key = admin_key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());

@@ -97,7 +97,7 @@ pub(super) enum KeyCommand {
 
 /// Parses a key's priority from a number or a name.
 pub(super) fn priority(text: &str) -> Result<u8, String> {
-    priority_names::parse(text, 9).map(|priority| priority.0)
+    priority_names::parse(text, 9).map(|priority| priority.0).map_err(|error| error.to_string())
 }
 
 /// Validates a date in the format that the gateway accepts.

@@ -291,7 +291,7 @@ async fn save_export(
     match (workbook_path, &mut csv_file) {
         (Some(path), Some(csv_file)) => {
             csv_file.rewind().map_err(Failure::io)?;
-            let book = admin::workbook::from_csv(csv_file).map_err(Failure::Refused)?;
+            let book = admin::workbook::from_csv(csv_file).map_err(|error| Failure::Refused(error.to_string()))?;
             std::fs::write(&path, book)
                 .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))
         }

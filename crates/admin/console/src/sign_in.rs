@@ -51,8 +51,7 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
         address => address.to_owned(),
     };
     let query = request.uri().query().unwrap_or_default();
-    let to =
-        query.strip_prefix("to=").map(|to| percent_encoding::percent_decode_str(to).decode_utf8_lossy().into_owned());
+    let to = base::query::get_with_literal_plus(query, "to");
     let begun = PendingSignIn {
         issuer,
         state: random(),

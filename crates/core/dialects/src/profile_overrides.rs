@@ -7,6 +7,11 @@ use crate::models::{self, Profile};
 #[derive(Clone, Debug, Default)]
 pub struct ProfileOverrides(Vec<(Wire, Profile)>);
 
+/// The error for an invalid override line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct OverrideError(String);
+
 impl ProfileOverrides {
     /// Builds the profiles from lines in the syntax of `models.toml`, such as `forced_tools = false`.
     ///
@@ -15,22 +20,23 @@ impl ProfileOverrides {
     ///
     /// # Errors
     /// Returns a description of the problem if a line is invalid.
-    pub fn new(takes: &[String], host: Option<&str>, model: &str) -> Result<Self, String> {
+    pub fn new(takes: &[String], host: Option<&str>, model: &str) -> Result<Self, OverrideError> {
         if takes.is_empty() {
             return Ok(Self::default());
         }
-        let mut lines: toml::Table = toml::from_str(&takes.join("\n")).map_err(|error| error.message().to_owned())?;
+        let mut lines: toml::Table =
+            toml::from_str(&takes.join("\n")).map_err(|error| OverrideError(error.message().to_owned()))?;
         let host = match lines.remove("of").as_ref().map(toml::Value::as_str) {
             None => host,
             Some(Some("openai")) => Some(models::OPENAI_HOST),
             Some(Some("compatible")) => None,
-            Some(_) => return Err("of: must be `openai` or `compatible`".to_owned()),
+            Some(_) => return Err(OverrideError("of: must be `openai` or `compatible`".to_owned())),
         };
         let own = Wire::GENERATIVE.map(|wire| {
             let profile = Profile::lookup(wire, host, model).with_overrides(&lines)?;
             Ok((wire, profile))
         });
-        own.into_iter().collect::<Result<_, String>>().map(Self)
+        own.into_iter().collect::<Result<_, String>>().map(Self).map_err(OverrideError)
     }
 
     /// Returns the profile for `wire`, or `None` if the operator configured no overrides.
@@ -43,7 +49,7 @@ impl ProfileOverrides {
 mod tests {
     use super::*;
 
-    fn own(takes: &[&str]) -> Result<ProfileOverrides, String> {
+    fn own(takes: &[&str]) -> Result<ProfileOverrides, OverrideError> {
         ProfileOverrides::new(
             &takes.iter().map(|&line| line.to_owned()).collect::<Vec<_>>(),
             Some("gpt.example"),
@@ -71,7 +77,7 @@ mod tests {
             ("of = 'me'", "must be `openai` or `compatible`"),
             ("forced_tools", ""),
         ] {
-            let error = own(&[line]).unwrap_err();
+            let error = own(&[line]).unwrap_err().to_string();
             assert!(error.contains(expected), "{line}: {error}");
         }
     }

@@ -12,16 +12,28 @@ const NETWORKS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedIps(Arc<[IpNet]>);
 
+/// The reason that an IP allow-list is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AllowedIpsError {
+    /// The list has too many entries. The value is their number.
+    #[error("has {0} entries, and the limit is {NETWORKS_MAX}")]
+    TooLong(usize),
+    /// An entry is not a valid address or network.
+    #[error("{0}")]
+    InvalidEntry(String),
+}
+
 impl AllowedIps {
     /// Parses addresses and networks in CIDR notation.
     ///
     /// # Errors
     /// Returns an error if an entry is invalid or the list is too long. The message describes the first invalid entry.
-    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, String> {
+    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, AllowedIpsError> {
         if entries.len() > NETWORKS_MAX {
-            return Err(format!("has {} entries, and the limit is {NETWORKS_MAX}", entries.len()));
+            return Err(AllowedIpsError::TooLong(entries.len()));
         }
-        entries.iter().map(|entry| parse_network(entry.as_ref())).collect::<Result<_, _>>().map(Self)
+        let networks = entries.iter().map(|entry| parse_network(entry.as_ref()));
+        networks.collect::<Result<_, _>>().map(Self).map_err(AllowedIpsError::InvalidEntry)
     }
 
     /// Returns whether a request from this address is allowed. An unknown address passes only an empty list.
@@ -108,7 +120,7 @@ mod tests {
             ("10.0.0.5/8", "Use 10.0.0.5 or 10.0.0.0/8"),
             ("::ffff:10.0.0.0/104", "Use IPv4 notation"),
         ] {
-            let error = AllowedIps::parse(&[entry]).unwrap_err();
+            let error = AllowedIps::parse(&[entry]).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
         assert!(AllowedIps::parse(&["::1"; NETWORKS_MAX + 1]).is_err());

@@ -21,14 +21,18 @@ pub struct Calendar {
     zone: TimeZone,
 }
 
+/// The error for an unknown time zone name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown time zone \"{0}\"; use an IANA name, e.g. Europe/Berlin")]
+pub struct TimeZoneError(String);
+
 impl Calendar {
     /// Returns the calendar for an IANA time zone name.
     ///
     /// # Errors
     /// Returns an error if the time zone is unknown.
-    pub fn for_zone(name: &str) -> Result<Self, String> {
-        let zone = TimeZone::get(name)
-            .map_err(|_| format!("unknown time zone \"{name}\"; use an IANA name, e.g. Europe/Berlin"))?;
+    pub fn for_zone(name: &str) -> Result<Self, TimeZoneError> {
+        let zone = TimeZone::get(name).map_err(|_| TimeZoneError(name.to_owned()))?;
         Ok(Self { zone })
     }
 
@@ -146,7 +150,7 @@ mod tests {
     #[test]
     fn an_unknown_time_zone_is_reported() {
         assert_eq!(
-            Calendar::for_zone("Mars/Olympus").unwrap_err(),
+            Calendar::for_zone("Mars/Olympus").unwrap_err().to_string(),
             "unknown time zone \"Mars/Olympus\"; use an IANA name, e.g. Europe/Berlin"
         );
     }

@@ -135,7 +135,7 @@ fn aliases(config: &Config, found: &mut Vec<Problem>) {
 
 fn quotas(quotas: &Quotas, found: &mut Vec<Problem>) {
     if let Err(problem) = Calendar::for_zone(&quotas.time_zone) {
-        found.push(Problem::new("quotas.time_zone", problem));
+        found.push(Problem::new("quotas.time_zone", problem.to_string()));
     }
     match quotas.alert_url.reveal() {
         Ok(url) if url.is_empty() || ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) => {}
@@ -181,7 +181,7 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
         found.push(Problem::new("http.trusted_proxies", problem));
     }
     if let Err(problem) = super::AllowedIps::parse(&http.admin_allowed_ips) {
-        found.push(Problem::new("http.admin_allowed_ips", problem));
+        found.push(Problem::new("http.admin_allowed_ips", problem.to_string()));
     }
     if http.max_header_bytes < 8_192 {
         found.push(Problem::new("http.max_header_bytes", "must be at least 8192"));
@@ -332,7 +332,7 @@ fn target(target: &Target, problem: &mut impl FnMut(&str, String)) {
         Err(error) => problem("api_key", error.to_string()),
     }
     if let Err(error) = ProfileOverrides::new(&target.takes, None, &target.upstream_model) {
-        problem("takes", error);
+        problem("takes", error.to_string());
     }
     if !(1..=WEIGHT_MAX).contains(&target.weight) {
         problem("weight", format!("must be between 1 and {WEIGHT_MAX}"));

@@ -6,7 +6,7 @@
 //!
 //! The key is global to the process and is set before anything is read, so that no write path can omit it.
 
-use crate::Encryption;
+use crate::{Encryption, SecretError};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::pbkdf2;
 use sha2::{Digest, Sha256};
@@ -56,14 +56,30 @@ impl Cipher {
 )]
 pub struct DecryptError;
 
+/// The error for a configured encryption key that cannot be resolved.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("seal: {0}")]
+pub struct InstallError(SecretError);
+
+/// The reason that content encrypted with a passphrase could not be decrypted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PassphraseError {
+    /// No passphrase was given.
+    #[error("the file is encrypted; provide its passphrase with --passphrase-file")]
+    Missing,
+    /// The passphrase does not decrypt the content.
+    #[error("the passphrase is incorrect, or the file is corrupt")]
+    Incorrect,
+}
+
 /// Installs the keys of this process. Only the first call has an effect.
 ///
 /// # Errors
 /// Returns an error if a key cannot be resolved.
-pub fn install(config: &Encryption) -> Result<(), String> {
+pub fn install(config: &Encryption) -> Result<(), InstallError> {
     let mut keys = Vec::new();
     for secret in [&config.key].into_iter().chain(&config.earlier_keys).filter(|secret| !secret.is_empty()) {
-        let text = secret.reveal().map_err(|error| format!("seal: {error}"))?;
+        let text = secret.reveal().map_err(InstallError)?;
         keys.push(key_from_bytes(Sha256::new().chain_update(b"tokligence seal").chain_update(text).finalize()));
     }
     let _ = KEYS.set(keys);
@@ -113,14 +129,14 @@ pub fn encrypt_with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// Returns an error if the passphrase is missing or incorrect.
-pub fn decrypt_with_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+pub fn decrypt_with_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, PassphraseError> {
     let Some((salt, sealed)) = bytes.strip_prefix(PASSPHRASE_MAGIC).and_then(|rest| rest.split_at_checked(SALT_LEN))
     else {
         return Ok(bytes);
     };
-    let passphrase = passphrase.ok_or("the file is encrypted; provide its passphrase with --passphrase-file")?;
+    let passphrase = passphrase.ok_or(PassphraseError::Missing)?;
     let opened = decrypt_with_key(&derive_key(passphrase, salt), "", sealed);
-    opened.ok_or_else(|| "the passphrase is incorrect, or the file is corrupt".to_owned())
+    opened.ok_or(PassphraseError::Incorrect)
 }
 
 fn derive_key(passphrase: &str, salt: &[u8]) -> LessSafeKey {
@@ -193,8 +209,13 @@ mod tests {
     fn a_passphrase_decrypts_what_it_encrypted() {
         let sealed = encrypt_with_passphrase("correct horse", b"a backup");
         assert_eq!(decrypt_with_passphrase(Some("correct horse"), sealed.clone()).as_deref(), Ok(&b"a backup"[..]));
-        assert!(decrypt_with_passphrase(None, sealed.clone()).unwrap_err().contains("--passphrase-file"));
-        assert!(decrypt_with_passphrase(Some("battery"), sealed).unwrap_err().contains("passphrase is incorrect"));
+        assert!(decrypt_with_passphrase(None, sealed.clone()).unwrap_err().to_string().contains("--passphrase-file"));
+        assert!(
+            decrypt_with_passphrase(Some("battery"), sealed)
+                .unwrap_err()
+                .to_string()
+                .contains("passphrase is incorrect")
+        );
         assert_eq!(decrypt_with_passphrase(None, b"plain".to_vec()).as_deref(), Ok(&b"plain"[..]));
     }
 }

@@ -42,7 +42,7 @@ mod vendors;
 mod warnings;
 
 pub use added_models::{AddedAlias, AddedModel, AddedModels, Origin};
-pub use allowed_ips::AllowedIps;
+pub use allowed_ips::{AllowedIps, AllowedIpsError};
 pub use aws_profile::AwsProfile;
 pub use base::Problem;
 pub use batches::Batches;

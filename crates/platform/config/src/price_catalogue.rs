@@ -32,6 +32,17 @@ pub struct Catalogue<'a> {
     image_variants: BTreeMap<String, Vec<media::Variant>>,
 }
 
+/// The reason that a price catalog could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CatalogueError {
+    /// The file is not a price catalog.
+    #[error("{0}")]
+    InvalidFile(String),
+    /// A field in a model's entry cannot be parsed.
+    #[error("{0}")]
+    InvalidEntry(String),
+}
+
 /// The parsed catalog entry of one model.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -58,20 +69,21 @@ impl<'a> Catalogue<'a> {
     ///
     /// # Errors
     /// Returns an error if the text is not a price catalog.
-    pub fn parse(text: &'a str) -> Result<Self, String> {
+    pub fn parse(text: &'a str) -> Result<Self, CatalogueError> {
         if text.trim().is_empty() {
-            return Err(format!("the file is empty; use LiteLLM's `{NAME}` file"));
+            return Err(CatalogueError::InvalidFile(format!("the file is empty; use LiteLLM's `{NAME}` file")));
         }
-        let models: Fields<'_> = serde_json::from_str(text).map_err(|error| match error.classify() {
+        let models = serde_json::from_str(text).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => {
                 format!("the file is not a price catalog; it must be a JSON object keyed by model name, like LiteLLM's `{NAME}`")
             }
             _ => format!("the file is not valid JSON ({error}); use LiteLLM's complete `{NAME}` file"),
-        })?;
+        });
+        let models: Fields<'_> = models.map_err(CatalogueError::InvalidFile)?;
         if !models.values().any(|model| model.get().contains("cost_per_token")) {
-            return Err(format!(
+            return Err(CatalogueError::InvalidFile(format!(
                 "the file contains no model with an `input_cost_per_token`; use LiteLLM's `{NAME}` file"
-            ));
+            )));
         }
         Ok(Self { image_variants: media::variants(models.keys()), models })
     }

@@ -10,4 +10,4 @@ pub mod tls;
 pub use cause::root_cause;
 pub use listener::bind;
 pub use supplier_addresses::resolve_supplier;
-pub use supplier_client::SupplierClient;
+pub use supplier_client::{SupplierClient, SupplierError};

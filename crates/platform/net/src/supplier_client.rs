@@ -16,6 +16,26 @@ use std::time::Duration;
 /// The maximum size of a response body.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
+/// The reason that a supplier could not be called.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SupplierError {
+    /// The HTTP client could not be built.
+    #[error("{0}")]
+    Setup(String),
+    /// The URL cannot be parsed.
+    #[error("{0}")]
+    InvalidUrl(String),
+    /// The URL has no host, or its host is an IP address that is not allowed.
+    #[error("the supplier's address is not allowed")]
+    AddressNotAllowed,
+    /// The request failed or timed out.
+    #[error("{0}")]
+    Request(String),
+    /// The response body exceeds the size limit.
+    #[error("the response is too large")]
+    ResponseTooLarge,
+}
+
 /// An HTTP client that calls suppliers only at allowed addresses.
 #[derive(Clone, Debug)]
 pub struct SupplierClient {
@@ -30,17 +50,18 @@ impl SupplierClient {
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be built.
-    pub fn new(is_private: bool) -> Result<Self, String> {
+    pub fn new(is_private: bool) -> Result<Self, SupplierError> {
         let all = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse::<IpNet>().ok());
-        let http = reqwest::Client::builder().tls_backend_preconfigured(tls::config()?);
+        let tls = tls::config().map_err(|cause| SupplierError::Setup(cause.to_string()))?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         Self::from_builder(http.connect_timeout(Duration::from_secs(5)), all.filter(|_| is_private).collect())
     }
 
-    fn from_builder(http: ClientBuilder, networks: Vec<IpNet>) -> Result<Self, String> {
+    fn from_builder(http: ClientBuilder, networks: Vec<IpNet>) -> Result<Self, SupplierError> {
         let networks: Arc<[IpNet]> = networks.into();
         let http = http.no_proxy().redirect(reqwest::redirect::Policy::none()).retry(reqwest::retry::never());
         let http = http.referer(false).dns_resolver(SupplierAddresses(networks.clone())).build();
-        Ok(Self { http: http.map_err(|cause| cause.to_string())?, networks })
+        Ok(Self { http: http.map_err(|cause| SupplierError::Setup(cause.to_string()))?, networks })
     }
 
     /// Returns the HTTP client for `url`, or `None` if the host is an IP address that is not allowed. Host names are
@@ -62,9 +83,9 @@ impl SupplierClient {
         headers: HeaderMap,
         body: Bytes,
         within: Duration,
-    ) -> Result<(StatusCode, Vec<u8>), String> {
-        let url = Url::parse(url).map_err(|error| error.to_string())?;
-        let http = self.client_for(&url).ok_or("the supplier's address is not allowed")?;
+    ) -> Result<(StatusCode, Vec<u8>), SupplierError> {
+        let url = Url::parse(url).map_err(|error| SupplierError::InvalidUrl(error.to_string()))?;
+        let http = self.client_for(&url).ok_or(SupplierError::AddressNotAllowed)?;
         let request = http.post(url).headers(headers).header(http::header::CONTENT_TYPE, "application/json");
         Self::send_request(request.body(body).timeout(within)).await
     }
@@ -74,21 +95,26 @@ impl SupplierClient {
     /// # Errors
     /// Returns an error if the URL is invalid or not allowed, the request fails or times out, or the response is too
     /// large.
-    pub async fn get(&self, url: &str, headers: HeaderMap, within: Duration) -> Result<(StatusCode, Vec<u8>), String> {
-        let url = Url::parse(url).map_err(|error| error.to_string())?;
-        let http = self.client_for(&url).ok_or("the supplier's address is not allowed")?;
+    pub async fn get(
+        &self,
+        url: &str,
+        headers: HeaderMap,
+        within: Duration,
+    ) -> Result<(StatusCode, Vec<u8>), SupplierError> {
+        let url = Url::parse(url).map_err(|error| SupplierError::InvalidUrl(error.to_string()))?;
+        let http = self.client_for(&url).ok_or(SupplierError::AddressNotAllowed)?;
         Self::send_request(http.get(url).headers(headers).timeout(within)).await
     }
 
-    async fn send_request(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
-        let cause = |error: reqwest::Error| root_cause(&error.without_url());
+    async fn send_request(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), SupplierError> {
+        let cause = |error: reqwest::Error| SupplierError::Request(root_cause(&error.without_url()));
         let mut answer = request.send().await.map_err(cause)?;
         let status = answer.status();
         let mut read = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(cause)? {
             read.extend_from_slice(&piece);
             if read.len() > RESPONSE_BYTES_MAX {
-                return Err("the response is too large".to_owned());
+                return Err(SupplierError::ResponseTooLarge);
             }
         }
         Ok((status, read))

@@ -8,6 +8,11 @@ use std::sync::{Arc, LazyLock};
 /// disk.
 static SYSTEM_ROOTS: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(system_roots);
 
+/// The error for a TLS configuration that the cryptography provider does not support.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct TlsConfigError(rustls::Error);
+
 fn system_roots() -> Vec<CertificateDer<'static>> {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
@@ -21,7 +26,7 @@ fn system_roots() -> Vec<CertificateDer<'static>> {
 ///
 /// # Errors
 /// Returns an error if the cryptography provider does not support the default TLS versions.
-pub fn config() -> Result<ClientConfig, String> {
+pub fn config() -> Result<ClientConfig, TlsConfigError> {
     config_with(&[])
 }
 
@@ -29,7 +34,7 @@ pub fn config() -> Result<ClientConfig, String> {
 ///
 /// # Errors
 /// Returns an error if the cryptography provider does not support the default TLS versions.
-pub fn config_with(authorities: &[CertificateDer<'static>]) -> Result<ClientConfig, String> {
+pub fn config_with(authorities: &[CertificateDer<'static>]) -> Result<ClientConfig, TlsConfigError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authorities.iter().cloned());
     roots.add_parsable_certificates(SYSTEM_ROOTS.iter().cloned());
@@ -38,5 +43,5 @@ pub fn config_with(authorities: &[CertificateDer<'static>]) -> Result<ClientConf
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    Ok(config.map_err(|cause| cause.to_string())?.with_root_certificates(roots).with_no_client_auth())
+    Ok(config.map_err(TlsConfigError)?.with_root_certificates(roots).with_no_client_auth())
 }

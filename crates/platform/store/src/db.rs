@@ -20,7 +20,7 @@ mod transfer;
 pub use backup::RestoreError;
 pub use database::{Database, DatabaseError};
 pub(crate) use database::{KEY_QUERIES_MAX, Lane};
-pub use foreign::read_tables;
+pub use foreign::{ReadTablesError, read_tables};
 pub use schema::{Schema, Step};
 pub use transaction::DbTransaction;
 pub use transfer::{CopySummary, DatabaseTransfer, Progress, SyncCursor, TransferError};

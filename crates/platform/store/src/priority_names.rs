@@ -8,11 +8,16 @@ use ledger::model::Priority;
 pub const NAMES: [&str; 10] =
     ["critical", "urgent", "high", "elevated", "above_normal", "normal", "below_normal", "low", "bulk", "background"];
 
+/// The error for text that is not a valid priority.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct PriorityError(String);
+
 /// Parses a priority from a number up to `most` or from a case-insensitive name.
 ///
 /// # Errors
 /// Returns an error if the text is not a valid priority. The message describes the valid values.
-pub fn parse(text: &str, most: u8) -> Result<Priority, String> {
+pub fn parse(text: &str, most: u8) -> Result<Priority, PriorityError> {
     let text = text.trim();
     let name = text.to_ascii_lowercase().replace(['-', ' '], "_");
     let named = NAMES.iter().position(|known| *known == name).and_then(|place| u8::try_from(place).ok());
@@ -21,10 +26,10 @@ pub fn parse(text: &str, most: u8) -> Result<Priority, String> {
     }
     let is_number = text.parse::<f64>().is_ok();
     let near = nearest(&name, NAMES.into_iter()).filter(|_| !is_number);
-    Err(match near {
+    Err(PriorityError(match near {
         Some(near) => format!("must be a number from 0 to {most} or a priority name, such as `{near}`"),
         None => format!("must be a number from 0 to {most} or one of these names: {}", NAMES.join(", ")),
-    })
+    }))
 }
 
 /// Formats a priority as its number, followed by its name if it has one.
@@ -59,10 +64,10 @@ mod tests {
 
     #[test]
     fn a_mistyped_name_suggests_the_nearest_and_other_input_lists_all_names() {
-        assert!(parse("hihg", 31).unwrap_err().ends_with("0 to 31 or a priority name, such as `high`"));
-        assert!(parse("backgroud", 9).unwrap_err().ends_with("`background`"));
+        assert!(parse("hihg", 31).unwrap_err().to_string().ends_with("0 to 31 or a priority name, such as `high`"));
+        assert!(parse("backgroud", 9).unwrap_err().to_string().ends_with("`background`"));
         for text in ["", "-1", "1.5", "10", "256", "?"] {
-            assert!(parse(text, 9).unwrap_err().ends_with("low, bulk, background"), "{text}");
+            assert!(parse(text, 9).unwrap_err().to_string().ends_with("low, bulk, background"), "{text}");
         }
     }
 }

@@ -41,9 +41,20 @@ pub fn reencrypt(path: &Path) -> io::Result<()> {
     }
 }
 
+/// The reason that a JSON file could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// The file could not be read or decrypted.
+    #[error(transparent)]
+    Io(io::Error),
+    /// The content cannot be parsed. The value is the line number.
+    #[error("line {0} is malformed")]
+    Malformed(usize),
+}
+
 /// Reads a JSON file. Returns `None` if the file does not exist.
-pub fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
-    let Some(bytes) = read_bytes(path).map_err(|error| error.to_string())? else { return Ok(None) };
+pub fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, ReadError> {
+    let Some(bytes) = read_bytes(path).map_err(ReadError::Io)? else { return Ok(None) };
     // The parser's error message can quote the secret content, so report only the line number.
-    serde_json::from_slice(&bytes).map(Some).map_err(|error| format!("line {} is malformed", error.line()))
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| ReadError::Malformed(error.line()))
 }

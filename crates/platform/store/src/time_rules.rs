@@ -69,7 +69,7 @@ pub fn check(config: &Config) -> Vec<Problem> {
     for (name, rule) in &config.time_rules {
         let table = format!("time_rules.{}", gateway_config::quote(name));
         if let Err(problem) = check_name(name) {
-            found.push(Problem::new(table.clone(), problem));
+            found.push(Problem::new(table.clone(), problem.to_string()));
         }
         let wrong = read(rule, &config.quotas.time_zone, &places).err().unwrap_or_default();
         found.extend(wrong.into_iter().map(|(key, problem)| Problem::new(format!("{table}.{key}"), problem)));
@@ -81,13 +81,16 @@ pub fn check(config: &Config) -> Vec<Problem> {
     found
 }
 
+/// The error for an invalid schedule name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a schedule name must be 1 to 64 characters long and contain only letters, digits, `-` and `_`")]
+pub struct ScheduleNameError;
+
 /// Validates the name of a schedule.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), ScheduleNameError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let is_fit = (1..=64).contains(&name.len()) && name.chars().all(is_plain);
-    is_fit.then_some(()).ok_or_else(|| {
-        "a schedule name must be 1 to 64 characters long and contain only letters, digits, `-` and `_`".to_owned()
-    })
+    is_fit.then_some(()).ok_or(ScheduleNameError)
 }
 
 /// Validates a schedule and returns its settings. `zone` is the time zone for a schedule that specifies none.

@@ -7,10 +7,10 @@ mod peers;
 use bytes::Bytes;
 use disk::Disk;
 use engine::error::Error;
-use engine::upstream::Bucket;
+use engine::upstream::{Bucket, BucketError};
 use futures_util::future::join_all;
 use gateway_config::encryption;
-use peers::PeerRequest;
+use peers::{FileCall, GetCall, ListCall, LookCall, PresentCall, PutCall, RemoveCall};
 use raft::group::Participant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -75,9 +75,7 @@ impl ChunkStore {
             }
         }
         for node in self.peer_order(file, self.source.load(Ordering::Relaxed)) {
-            if let Some(piece) =
-                self.query_peer(node, PeerRequest::Get(file, number), Vec::new()).await.and_then(opened)
-            {
+            if let Some(piece) = self.query_peer(node, GetCall(file, number), Vec::new()).await.and_then(opened) {
                 self.source.store(node, Ordering::Relaxed);
                 return Ok(piece);
             }
@@ -101,7 +99,7 @@ impl ChunkStore {
             }
         }
         self.remove_local(file).await;
-        self.query_peers(PeerRequest::Remove(file)).await;
+        self.query_peers(RemoveCall(file)).await;
         Ok(())
     }
 
@@ -119,20 +117,19 @@ impl ChunkStore {
     /// Notifies all nodes that a batch has been created or has to stop.
     pub(crate) async fn announce(&self) {
         self.news.notify_one();
-        self.query_peers(PeerRequest::Look).await;
+        self.query_peers(LookCall).await;
     }
 
     /// Returns the other nodes that respond.
     pub(crate) async fn reachable_peers(&self) -> BTreeSet<u64> {
-        self.query_peers(PeerRequest::Present).await.into_keys().collect()
+        self.query_peers(PresentCall).await.into_keys().collect()
     }
 
     /// Copies each local piece that no responding node has to another node. Returns whether all pieces now have a
     /// second copy.
     pub(crate) async fn repair_copies(&self) -> bool {
         let Ok(own) = self.disk.listing().await else { return false };
-        let theirs: Vec<Listing> =
-            self.query_peers(PeerRequest::List).await.values().map(|said| peers::parse_listing(said)).collect();
+        let theirs: Vec<Listing> = self.query_peers(ListCall).await.into_values().collect();
         let mut partner = 0;
         let mut is_whole = true;
         for (file, numbers) in own {
@@ -148,7 +145,7 @@ impl ChunkStore {
 
     async fn copy(&self, file: Id, number: u64, packed: &[u8], partner: &mut u64) -> bool {
         for node in self.peer_order(file, *partner) {
-            if self.query_peer(node, PeerRequest::Put(file, number), packed.to_vec()).await.is_some() {
+            if self.query_peer(node, PutCall(file, number), packed.to_vec()).await.is_some() {
                 *partner = node;
                 return true;
             }
@@ -167,7 +164,7 @@ impl ChunkStore {
         others
     }
 
-    async fn query_peers(&self, question: PeerRequest) -> BTreeMap<u64, Vec<u8>> {
+    async fn query_peers<C: FileCall>(&self, question: C) -> BTreeMap<u64, C::Response> {
         let others = self.peer_order(Id::default(), 0).into_iter();
         let answers =
             others.map(|node| async move { Some((node, self.query_peer(node, question, Vec::new()).await?)) });
@@ -175,8 +172,8 @@ impl ChunkStore {
     }
 }
 
-fn bucket_error(why: &str) -> Error {
-    tracing::error!(why, "a request to the S3 bucket (batches.s3_url) failed");
+fn bucket_error(why: &BucketError) -> Error {
+    tracing::error!(why = why.to_string(), "a request to the S3 bucket (batches.s3_url) failed");
     Error::BatchesUnavailable { why: "the storage bucket returned an error (see the gateway's log)" }
 }
 

@@ -28,6 +28,7 @@ mod worker;
 
 use axum::Router;
 use engine::App;
+use engine::upstream::BucketConfigError;
 use gateway_config::Config;
 use raft::group::Participant;
 use shared::BatchContext;
@@ -45,7 +46,7 @@ impl Batches {
     ///
     /// # Errors
     /// Returns an error if the configured bucket cannot be used.
-    pub fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, String> {
+    pub fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, BucketConfigError> {
         Ok(Self(Arc::new(BatchContext::new(config, app, group, data_dir)?)))
     }
 

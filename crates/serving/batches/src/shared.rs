@@ -3,7 +3,7 @@
 use crate::chunk_store::ChunkStore;
 use engine::App;
 use engine::error::Error;
-use engine::upstream::Bucket;
+use engine::upstream::{Bucket, BucketConfigError};
 use gateway_config::Config;
 use raft::group::Participant;
 use std::fmt;
@@ -38,7 +38,12 @@ impl fmt::Debug for BatchContext {
 }
 
 impl BatchContext {
-    pub(crate) fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, String> {
+    pub(crate) fn new(
+        config: &Config,
+        app: Arc<App>,
+        group: Participant,
+        data_dir: &Path,
+    ) -> Result<Self, BucketConfigError> {
         let node = group.identity().node_id;
         let pieces =
             Arc::new(ChunkStore::new(data_dir.join("files"), group, Bucket::from_config(config, &app.client)?));

@@ -23,7 +23,7 @@ use ledger::entry::{Op, Outcome};
 use ledger::model::NodeId;
 use ledger::state::IdempotencyClaim;
 use parking_lot::Mutex;
-use raft::{Leader, ProposeError};
+use raft::{FetchError, Leader, ProposeError};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fmt;
@@ -270,7 +270,7 @@ impl ResponseStore {
 
     /// Fetches the response to a request on any node, waiting for the request to finish. Returns `None` if no response
     /// was stored.
-    pub async fn fetch_response(&self, node: NodeId, request: [u8; 16]) -> Result<Option<SavedResponse>, String> {
+    pub async fn fetch_response(&self, node: NodeId, request: [u8; 16]) -> Result<Option<SavedResponse>, FetchError> {
         let bytes = match node == self.node {
             true => raft::ResponseSource::fetch(self, request).await,
             false => self.leader.group().fetch(node.0, request).await?,

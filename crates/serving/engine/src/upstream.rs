@@ -19,7 +19,8 @@ mod secret_masking;
 mod side_requests;
 mod socket;
 
-pub use bucket::Bucket;
+pub use batch_service::BatchServiceError;
+pub use bucket::{Bucket, BucketConfigError, BucketError};
 pub use cloud_request::CloudResponseMarker;
 pub use error_normalization::OutOfCreditMarker;
 pub use exchange::{Checkout, Destination};
@@ -74,7 +75,7 @@ impl Client {
         jobs: jobs::Jobs,
     ) -> Result<Self, String> {
         let millis = Duration::from_millis;
-        let tls = net::tls::config()?;
+        let tls = net::tls::config().map_err(|error| error.to_string())?;
         let proxies = ProxyRules::from_config(&config.proxy)?;
         Ok(Self {
             http_clients: HttpClients::new(config, tls.clone(), &proxies)?,

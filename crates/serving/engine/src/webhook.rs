@@ -4,7 +4,7 @@ mod signature;
 mod slack;
 
 use base::clock;
-use gateway_config::{AlertFormat, Quotas};
+use gateway_config::{AlertFormat, Quotas, SecretError};
 use serde_json::Value;
 use signature::hmac;
 use std::time::Duration;
@@ -23,15 +23,40 @@ pub struct Webhook {
     heartbeat_url: String,
 }
 
+/// The reason that the webhook client could not be created.
+#[derive(Debug, thiserror::Error)]
+pub enum WebhookConfigError {
+    /// The named setting refers to a secret that cannot be read.
+    #[error("quotas.{0}: {1}")]
+    Secret(&'static str, SecretError),
+    /// The TLS configuration could not be built.
+    #[error(transparent)]
+    Tls(net::tls::TlsConfigError),
+    /// The HTTP client could not be built.
+    #[error("cannot create the HTTP client for the alert webhook: {0}")]
+    Client(reqwest::Error),
+}
+
+/// The reason that an alert or a heartbeat was not delivered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DeliveryError {
+    /// The receiver returned a non-2xx status.
+    #[error("the server returned HTTP status {0}")]
+    Status(u16),
+    /// The request failed or timed out. The message omits the URL.
+    #[error("{0}")]
+    Request(String),
+}
+
 impl Webhook {
     /// Creates the client from the configuration. Returns `None` if no URL is configured.
     ///
     /// # Errors
     ///
     /// Returns an error if a secret cannot be read or the HTTP client cannot be created.
-    pub fn from_config(config: &Quotas) -> Result<Option<Self>, String> {
-        let reveal = |name: &str, secret: &gateway_config::Secret| {
-            secret.reveal().map_err(|error| format!("quotas.{name}: {error}"))
+    pub fn from_config(config: &Quotas) -> Result<Option<Self>, WebhookConfigError> {
+        let reveal = |name: &'static str, secret: &gateway_config::Secret| {
+            secret.reveal().map_err(|error| WebhookConfigError::Secret(name, error))
         };
         let url = reveal("alert_url", &config.alert_url)?;
         let secret = reveal("alert_secret", &config.alert_secret)?;
@@ -39,9 +64,9 @@ impl Webhook {
         if url.is_empty() && heartbeat_url.is_empty() {
             return Ok(None);
         }
-        let http =
-            reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT).build();
-        let http = http.map_err(|error| format!("cannot create the HTTP client for the alert webhook: {error}"))?;
+        let tls = net::tls::config().map_err(WebhookConfigError::Tls)?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(RESPONSE_TIMEOUT).build();
+        let http = http.map_err(WebhookConfigError::Client)?;
         let form = config.alert_form;
         let is_chat = form == AlertFormat::Slack || form == AlertFormat::Auto && slack::is_slack_url(&url);
         Ok(Some(Self { http, url, secret, is_chat, heartbeat_url }))
@@ -62,7 +87,7 @@ impl Webhook {
     /// # Errors
     ///
     /// Returns an error if the request fails or the receiver returns a non-2xx status.
-    pub async fn send(&self, alert: &Value) -> Result<(), String> {
+    pub async fn send(&self, alert: &Value) -> Result<(), DeliveryError> {
         if !self.has_alert_url() {
             return Ok(());
         }
@@ -85,15 +110,15 @@ impl Webhook {
     /// # Errors
     ///
     /// Returns the same errors as [`Webhook::send`].
-    pub async fn send_heartbeat(&self) -> Result<(), String> {
+    pub async fn send_heartbeat(&self) -> Result<(), DeliveryError> {
         send_checked(self.http.get(&self.heartbeat_url)).await
     }
 }
 
-async fn send_checked(request: reqwest::RequestBuilder) -> Result<(), String> {
+async fn send_checked(request: reqwest::RequestBuilder) -> Result<(), DeliveryError> {
     match request.send().await {
         Ok(answer) if answer.status().is_success() => Ok(()),
-        Ok(answer) => Err(format!("the server returned HTTP status {}", answer.status().as_u16())),
-        Err(error) => Err(error.without_url().to_string()),
+        Ok(answer) => Err(DeliveryError::Status(answer.status().as_u16())),
+        Err(error) => Err(DeliveryError::Request(error.without_url().to_string())),
     }
 }

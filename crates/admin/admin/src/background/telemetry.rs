@@ -153,7 +153,8 @@ impl Telemetry {
     }
 
     async fn send(&self) -> Result<(), String> {
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT);
+        let tls = net::tls::config().map_err(|error| error.to_string())?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(RESPONSE_TIMEOUT);
         let http = http.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| error.to_string())?;
         let body = serde_json::to_vec(&self.report()).map_err(|error| error.to_string())?;
         let request = http.post(self.address()).header("content-type", "application/json").body(body);

@@ -1,6 +1,6 @@
 //! Running, queued and recently rejected requests by API key, for one node or the whole cluster.
 
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, ActivityCall};
 use admin_api::diagnostics::activity::{Activity, QueueActivity, RejectionActivity, RunningActivity};
 use engine::App;
 use futures_util::future::BoxFuture;
@@ -57,8 +57,7 @@ pub(crate) async fn collect_local(app: &App) -> Activity {
 /// Returns the combined activity of all nodes.
 pub(crate) fn collect_cluster<'a>(app: &'a App, leader: &'a Leader) -> BoxFuture<'a, Activity> {
     Box::pin(async move {
-        let (mut all, others) =
-            tokio::join!(collect_local(app), peers::query_all::<Activity>(leader, PeerCall::Activity, PEER_TIMEOUT));
+        let (mut all, others) = tokio::join!(collect_local(app), peers::query_all(leader, ActivityCall, PEER_TIMEOUT));
         for (node, activity) in others {
             match activity {
                 Some(activity) => add(&mut all, activity),

@@ -1,7 +1,7 @@
 //! Cluster-wide operations on response caches. After a change, each node reloads the cache settings and removes its
 //! cached responses. Nodes also report the size of their caches.
 
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, CacheSizesCall, InvalidateCacheCall};
 use engine::App;
 use engine::cache_settings::SETTINGS_TTL;
 use ledger::model::{Scope, ScopeKind};
@@ -21,8 +21,8 @@ pub(crate) type CacheSizes = BTreeMap<String, (u64, u64)>;
 /// If a node does not confirm the change, this waits until that node's copy of the cache settings has expired.
 pub(crate) async fn broadcast_change(app: &App, leader: &Leader, scope: Scope) {
     let changed_at = Instant::now();
-    let call = PeerCall::InvalidateCache { id: scope.id };
-    let (here, others) = tokio::join!(apply_change(app, scope), peers::query_all::<bool>(leader, call, PEER_TIMEOUT));
+    let call = InvalidateCacheCall { id: scope.id };
+    let (here, others) = tokio::join!(apply_change(app, scope), peers::query_all(leader, call, PEER_TIMEOUT));
     if !here || others.iter().any(|(_, has_read)| *has_read != Some(true)) {
         tokio::time::sleep_until(changed_at + SETTINGS_TTL).await;
     }
@@ -31,7 +31,7 @@ pub(crate) async fn broadcast_change(app: &App, leader: &Leader, scope: Scope) {
 /// Returns the total cache sizes of all nodes that respond.
 pub(crate) async fn cluster_sizes(app: &App, leader: &Leader) -> CacheSizes {
     let mut all = local_sizes(app);
-    let others = peers::query_all::<CacheSizes>(leader, PeerCall::CacheSizes, PEER_TIMEOUT).await;
+    let others = peers::query_all(leader, CacheSizesCall, PEER_TIMEOUT).await;
     for (id, (answers, bytes)) in others.into_iter().filter_map(|(_, held)| held).flatten() {
         let sum = all.entry(id).or_default();
         *sum = (sum.0 + answers, sum.1 + bytes);

@@ -1,7 +1,7 @@
 //! Checks that all nodes' configuration files declare the same models. After a mistake in one file, a model is served
 //! by some nodes and returns 404 on others.
 
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, ConfigChecksumCall, ConfigModelsCall};
 use engine::App;
 use gateway_config::Config;
 use jobs::{Job, Schedule};
@@ -62,11 +62,11 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
 async fn check_drift(app: &App, leader: &Leader) -> Vec<String> {
     let own = local_entries(app);
     let own_sum = checksum(&own);
-    let sums: Vec<(u64, Option<String>)> = peers::query_all(leader, PeerCall::ConfigChecksum, PEER_TIMEOUT).await;
+    let sums = peers::query_all(leader, ConfigChecksumCall, PEER_TIMEOUT).await;
     if sums.iter().all(|(_, sum)| sum.as_ref().is_none_or(|sum| *sum == own_sum)) {
         return Vec::new();
     }
-    let others: Vec<(u64, Option<Entries>)> = peers::query_all(leader, PeerCall::ConfigModels, PEER_TIMEOUT).await;
+    let others = peers::query_all(leader, ConfigModelsCall, PEER_TIMEOUT).await;
     let id = leader.group().identity().node_id;
     let all = others.into_iter().filter_map(|(node, entries)| Some((node, entries?)));
     describe_differences(&std::iter::once((id, own)).chain(all).collect())

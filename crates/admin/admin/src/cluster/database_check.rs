@@ -3,7 +3,7 @@
 //! If a node's `database_url` is changed without moving the data, the node rejects every API key.
 
 use crate::limits::quotas::QuotaLedger;
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, DatabaseCall, PeerCall};
 use engine::App;
 use jobs::{Job, Reporter};
 use ledger::model::{Scope, ScopeKind};
@@ -41,6 +41,14 @@ pub(crate) struct NodeDatabase {
     pub(crate) name: String,
 }
 
+impl PeerCall for DatabaseCall {
+    type Response = NodeDatabase;
+
+    fn name(&self) -> String {
+        Self::NAME.to_owned()
+    }
+}
+
 /// Returns the database that this node uses.
 pub(crate) async fn local_database(app: &App) -> NodeDatabase {
     let database = app.identity.database();
@@ -52,7 +60,7 @@ pub(crate) async fn local_database(app: &App) -> NodeDatabase {
 /// the request.
 pub(crate) async fn databases_by_node(app: &App, leader: &Leader) -> BTreeMap<u64, Option<NodeDatabase>> {
     let mut all: BTreeMap<u64, Option<NodeDatabase>> =
-        peers::query_all(leader, PeerCall::Database, PEER_TIMEOUT).await.into_iter().collect();
+        peers::query_all(leader, DatabaseCall, PEER_TIMEOUT).await.into_iter().collect();
     all.insert(leader.group().identity().node_id, Some(local_database(app).await));
     all
 }

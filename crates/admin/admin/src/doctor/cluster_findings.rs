@@ -6,7 +6,7 @@
 
 use crate::cluster::status::survey;
 use crate::doctor::findings::{KeyedFinding, merge, new_finding};
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, ReachableNodesCall};
 use admin_api::cluster::members::{ClusterNode, ClusterStatus};
 use engine::active_findings::Finding;
 use raft::Leader;
@@ -34,7 +34,7 @@ pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
     if status.reaches_majority() && status.nodes.iter().any(|node| !node.alive) {
         let witnesses = status.nodes.iter().filter(|node| node.alive && node.id != status.node_id);
         let witnesses = witnesses.map(|node| node.id).collect();
-        let reports = peers::query_nodes::<Vec<u64>>(leader, witnesses, PeerCall::ReachableNodes, PEER_TIMEOUT).await;
+        let reports = peers::query_nodes(leader, witnesses, ReachableNodesCall, PEER_TIMEOUT).await;
         reached_by_peers.extend(reports.into_iter().filter_map(|(_, reached)| reached).flatten());
     }
     let now = rfc3339(base::clock::wall_us());

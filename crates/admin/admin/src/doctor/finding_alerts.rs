@@ -5,9 +5,9 @@
 //! sends a heartbeat once a minute, to show that the cluster is healthy enough to send one.
 
 use crate::doctor::cluster_findings;
-use crate::doctor::findings::{KeyedFinding, merge};
+use crate::doctor::findings::merge;
 use crate::doctor::monitor::local_findings;
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, FindingsCall};
 use base::clock;
 use engine::App;
 use engine::active_findings::Finding;
@@ -116,7 +116,7 @@ async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter)
         if leads && webhook.has_heartbeat_url() && clock::boot() >= beats_at {
             beats_at = clock::boot() + HEARTBEAT_INTERVAL;
             if let Err(cause) = webhook.send_heartbeat().await {
-                tracing::warn!(cause, "failed to send the heartbeat");
+                tracing::warn!(cause = cause.to_string(), "failed to send the heartbeat");
             }
         }
         // A follower leaves alerting to the leader.
@@ -141,7 +141,7 @@ async fn send_alerts(
 ) {
     let (own, others, nodes) = tokio::join!(
         local_findings(app),
-        peers::query_all::<Vec<KeyedFinding>>(leader, PeerCall::Findings, PEER_TIMEOUT),
+        peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
         cluster_findings::collect(leader)
     );
     let mut found = merge(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
@@ -151,7 +151,7 @@ async fn send_alerts(
     waiting.extend(told.iter().map(|(is_over, finding)| alert(&cluster, *is_over, finding)));
     while let Some(alert) = waiting.front() {
         if let Err(cause) = webhook.send(alert).await {
-            tracing::warn!(cause, %alert, "the webhook did not accept an alert; it will be retried");
+            tracing::warn!(cause = cause.to_string(), %alert, "the webhook did not accept an alert; it will be retried");
             break;
         }
         waiting.pop_front();

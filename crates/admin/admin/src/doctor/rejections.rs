@@ -1,7 +1,7 @@
 //! Recently rejected requests. Each node keeps its own rejections in memory.
 
 use crate::doctor::findings::scope_argument;
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, RejectionsCall};
 use admin_api::diagnostics::rejections::{Rejection, RejectionList};
 use engine::App;
 use engine::rejected_requests::RejectedRequest;
@@ -67,9 +67,9 @@ pub(crate) fn collect_cluster<'a>(
     filter: &'a RejectionFilter,
 ) -> BoxFuture<'a, RejectionList> {
     Box::pin(async move {
-        let call = PeerCall::Rejections { filter_json: serde_json::to_string(filter).unwrap_or_default() };
+        let call = RejectionsCall { filter_json: serde_json::to_string(filter).unwrap_or_default() };
         let own = (leader.group().identity().node_id, Some(collect_local(app, filter).await));
-        let others = peers::query_all::<Vec<Rejection>>(leader, call, PEER_TIMEOUT).await;
+        let others = peers::query_all(leader, call, PEER_TIMEOUT).await;
         let mut all = Vec::new();
         let mut silent_nodes = Vec::new();
         for (node, rejections) in others.into_iter().chain([own]) {

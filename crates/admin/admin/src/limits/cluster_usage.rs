@@ -3,7 +3,7 @@
 //! Every copy of the ledger records the capacity that was leased to each node. Nodes report the unspent part of their
 //! leases on request, so that all nodes show the same numbers.
 
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, LeasedCapacityCall};
 use base::clock;
 use engine::admission::clock_now;
 use engine::admission::waiting::SharedAdmission;
@@ -71,8 +71,7 @@ impl ClusterUsage {
             return;
         }
         let mut all = LeasesByPool::new();
-        for (id, rows) in peers::query_all::<Vec<Vec<u64>>>(&self.leader, PeerCall::LeasedCapacity, PEER_TIMEOUT).await
-        {
+        for (id, rows) in peers::query_all(&self.leader, LeasedCapacityCall, PEER_TIMEOUT).await {
             // Older builds do not support this request.
             let held = rows.and_then(|rows| decode(&rows)).unwrap_or_else(|| self.estimate_leases(id));
             add(&mut all, &held);

@@ -212,7 +212,7 @@ impl TimeRules {
         name: &str,
         rule: &gateway_config::TimeRule,
     ) -> Result<(TimeRule, Vec<TenantLimits>), AdminError> {
-        check_name(name).map_err(|problem| AdminError::invalid("rule", problem))?;
+        check_name(name).map_err(|problem| AdminError::invalid("rule", problem.to_string()))?;
         let wrong = |wrong: Vec<(String, String)>| match wrong.into_iter().next() {
             Some((field, problem)) => AdminError::Invalid { field, problem },
             None => AdminError::Internal,

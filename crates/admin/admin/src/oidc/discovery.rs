@@ -82,8 +82,8 @@ impl DiscoveryCache {
                 .and_then(Iterator::collect)
                 .map_err(|error| format!("cannot read {path}: {error}"))?,
         };
-        let http =
-            Client::builder().tls_backend_preconfigured(net::tls::config_with(&authorities)?).timeout(FETCH_TIMEOUT);
+        let tls = net::tls::config_with(&authorities).map_err(|error| error.to_string())?;
+        let http = Client::builder().tls_backend_preconfigured(tls).timeout(FETCH_TIMEOUT);
         Ok(Self(Arc::new(DiscoveryInner {
             http: http.build().map_err(|error| error.to_string())?,
             address: if is_cluster { KUBERNETES_URL.to_owned() } else { config.issuer.clone() },

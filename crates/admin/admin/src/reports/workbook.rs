@@ -12,14 +12,32 @@ const ROWS_MAX: u32 = 1_048_576;
 const TEXT_COLUMNS: [&str; 9] = ["key", "user", "team", "model", "provider", "tag", "session", "name", "pool"];
 const COST_COLUMN: &str = "cost_nano_usd";
 
+/// The reason that a report could not be converted to a spreadsheet.
+#[derive(Debug, thiserror::Error)]
+pub enum WorkbookError {
+    /// The report is not valid CSV, or reading it failed.
+    #[error("The report could not be read: {0}.")]
+    Read(csv::Error),
+    /// The report does not fit in one sheet.
+    #[error(
+        "The report exceeds the spreadsheet limit of {} rows. Choose a shorter period with `--from` and \
+         `--to`, or group the rows, e.g. with `--by day`.",
+        base::format::count(ROWS_MAX.into())
+    )]
+    TooManyRows,
+    /// The spreadsheet could not be written.
+    #[error(transparent)]
+    Write(XlsxError),
+}
+
 /// Converts a CSV report to a spreadsheet file.
 ///
 /// # Errors
 /// Returns an error message if the report cannot be read, has too many rows, or cannot be written.
-pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, String> {
+pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, WorkbookError> {
     let mut reader = csv::Reader::from_reader(rows);
-    let wrong = |error: XlsxError| error.to_string();
-    let unreadable = |error: csv::Error| format!("The report could not be read: {error}.");
+    let wrong = WorkbookError::Write;
+    let unreadable = WorkbookError::Read;
     let head = reader.headers().map_err(unreadable)?.clone();
     let mut book = Workbook::new();
     let sheet = book.add_worksheet_with_constant_memory().map_err(wrong)?;
@@ -35,11 +53,7 @@ pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, String> {
     }
     for (row, record) in (1u32..).zip(reader.records()) {
         if row >= ROWS_MAX {
-            return Err(format!(
-                "The report exceeds the spreadsheet limit of {} rows. Choose a shorter period with `--from` and \
-                 `--to`, or group the rows, e.g. with `--by day`.",
-                base::format::count(ROWS_MAX.into())
-            ));
+            return Err(WorkbookError::TooManyRows);
         }
         let record = record.map_err(unreadable)?;
         for ((column, name), cell) in (0u16..).zip(&head).zip(&record) {

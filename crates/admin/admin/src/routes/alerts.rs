@@ -4,6 +4,7 @@ use super::Admin;
 use super::handler::{Input, Outcome, Reply};
 use admin_api::diagnostics::alerts::{AlertDelivery, AlertTest};
 use axum::extract::State;
+use engine::webhook::DeliveryError;
 use serde_json::json;
 
 /// Sends one test alert and one heartbeat from this node.
@@ -23,11 +24,11 @@ pub(super) async fn test(State(admin): State<Admin>, _: Input) -> Outcome<AlertT
 }
 
 /// Describes the result of sending a message. `None` means that the message has no recipient.
-fn delivery(result: Option<Result<(), String>>) -> AlertDelivery {
+fn delivery(result: Option<Result<(), DeliveryError>>) -> AlertDelivery {
     let state = match result {
         None => "not_set",
         Some(Ok(())) => "taken",
         Some(Err(_)) => "failed",
     };
-    AlertDelivery { state: state.to_owned(), cause: result.and_then(Result::err) }
+    AlertDelivery { state: state.to_owned(), cause: result.and_then(Result::err).map(|error| error.to_string()) }
 }

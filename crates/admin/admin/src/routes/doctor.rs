@@ -4,11 +4,11 @@
 use super::Admin;
 use super::handler::{Input, Outcome, Reply};
 use crate::cluster::activity;
-use crate::doctor::findings::{KeyedFinding, merge};
+use crate::doctor::findings::merge;
 use crate::doctor::monitor::local_findings;
 use crate::doctor::rejections::{self, RejectionFilter};
 use crate::doctor::{cluster_findings, issues, job_findings};
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, FindingsCall};
 use admin_api::diagnostics::activity::{Activity, ActivityQuery};
 use admin_api::diagnostics::doctor::DoctorReport;
 use admin_api::diagnostics::rejections::{ListRejectionsQuery, RejectionList};
@@ -29,7 +29,7 @@ pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
     let (access, prices, others, cluster) = tokio::join!(
         super::access_findings::findings(&admin),
         super::unpriced::findings(&admin),
-        peers::query_all::<Vec<KeyedFinding>>(leader, PeerCall::Findings, PEER_TIMEOUT),
+        peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
         cluster_findings::collect(leader)
     );
     let mut found = merge(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());

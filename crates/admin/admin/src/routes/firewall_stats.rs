@@ -5,7 +5,7 @@ use super::Admin;
 use super::handler::{Input, Outcome, Reply};
 use super::period::bound;
 use crate::error::AdminError;
-use crate::peers::{self, PeerCall};
+use crate::peers::{self, GuardrailExamplesCall};
 use admin_api::Patch;
 use admin_api::guardrails::stats::{
     GuardrailCounts, GuardrailExample, GuardrailModeCount, GuardrailStats, GuardrailStatsQuery,
@@ -67,9 +67,7 @@ pub(super) async fn stats(State(admin): State<Admin>, input: Input<GuardrailStat
 async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -> (Vec<GuardrailExample>, Vec<u64>) {
     let mut all = admin.app.firewall.examples.all();
     let mut silent = Vec::new();
-    for (node, examples) in
-        peers::query_all::<Vec<Example>>(admin.capacity.leader(), PeerCall::GuardrailExamples, PEER_TIMEOUT).await
-    {
+    for (node, examples) in peers::query_all(admin.capacity.leader(), GuardrailExamplesCall, PEER_TIMEOUT).await {
         silent.extend(examples.is_none().then_some(node));
         all.extend(examples.into_iter().flatten());
     }

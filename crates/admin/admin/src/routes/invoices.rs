@@ -33,7 +33,7 @@ pub(super) async fn compare(
     let (_, host, own_zone) =
         known.ok_or_else(|| AdminError::invalid("vendor", "must be `openai`, `anthropic` or `google`"))?;
     let time_zone = time_zone.unwrap_or_else(|| own_zone.to_owned());
-    let calendar = Calendar::for_zone(&time_zone).map_err(|why| AdminError::invalid("time_zone", why))?;
+    let calendar = Calendar::for_zone(&time_zone).map_err(|why| AdminError::invalid("time_zone", why.to_string()))?;
     let span = days
         .keys()
         .next()

@@ -15,7 +15,7 @@ use admin_api::cluster::marketplace::{
 };
 use admin_api::cluster::marketplace_trades::{MarketplaceSpend, MarketplaceSupplierList};
 use axum::extract::State;
-use engine::marketplace::{Agreement, AgreementError, SignUpOutcome, TERMS_VERSION, TermsReply};
+use engine::marketplace::{AccountError, Agreement, AgreementError, SignUpOutcome, TERMS_VERSION, TermsReply};
 use gateway_config::Publication;
 use http::StatusCode;
 use serde::Serialize;
@@ -198,8 +198,8 @@ pub(super) async fn unpublish(
     update_agreement(&admin, |it| drop(it.sold.insert(pool.clone(), None))).await
 }
 
-fn marketplace_error(problem: String) -> AdminError {
-    AdminError::Conflict { field: "marketplace".to_owned(), problem }
+fn marketplace_error(error: AccountError) -> AdminError {
+    AdminError::Conflict { field: "marketplace".to_owned(), problem: error.to_string() }
 }
 
 pub(super) async fn suppliers(

@@ -207,7 +207,7 @@ impl Admin {
     fn parse_allowed_ips(&self, entries: admin_api::Patch<Vec<String>>) -> Result<Option<AllowedIps>, AdminError> {
         let Some(entries) = entries.into_value_or_empty() else { return Ok(None) };
         let list = AllowedIps::parse(&entries);
-        let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem))?;
+        let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem.to_string()))?;
         if !list.is_empty() {
             self.capacity.leader().with_state(|state| crate::error::require_release("IP allowlists", 4, state))?;
         }

@@ -33,7 +33,7 @@ pub(super) fn start(admin: &Admin, config: MonthlyReport, quotas: &Quotas) {
         alert_secret: quotas.alert_secret.clone(),
         ..Quotas::default()
     });
-    let hook = hook.map_err(|why| why.replace("quotas.alert_url", "monthly_report.url")).transpose();
+    let hook = hook.map_err(|why| why.to_string().replace("quotas.alert_url", "monthly_report.url")).transpose();
     if hook.is_none() && config.folder.is_empty() {
         return;
     }

@@ -113,7 +113,8 @@ pub(super) fn as_csv(by: &[GroupBy], rows: &[ReportRow]) -> String {
 pub(super) async fn as_workbook(by: &[GroupBy], rows: &[ReportRow]) -> Result<Vec<u8>, AdminError> {
     let text = as_csv(by, rows);
     let workbook = tokio::task::spawn_blocking(move || crate::reports::workbook::from_csv(text.as_bytes())).await;
-    workbook.unwrap_or_else(|error| Err(error.to_string())).map_err(|why| AdminError::invalid("format", why))
+    let workbook = workbook.map_err(|error| AdminError::invalid("format", error.to_string()))?;
+    workbook.map_err(|why| AdminError::invalid("format", why.to_string()))
 }
 
 /// The numeric columns of a report. New columns go at the end, because scripts can read columns by position.

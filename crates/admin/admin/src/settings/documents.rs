@@ -266,7 +266,7 @@ impl<K: Kind> Documents<K> {
         let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
         let ask = |id| -> BoxFuture<'_, PeerResponse> {
             let message = message.clone();
-            Box::pin(async move { (id, group.exchange(id, message, within).await) })
+            Box::pin(async move { (id, group.exchange(id, message, within).await.map_err(|error| error.to_string())) })
         };
         others.map(ask).collect()
     }

@@ -17,7 +17,7 @@ use engine::upstream::KeyCheckResult;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use raft::group::Participant;
-use raft::{KnownSetting, Setting, SettingsMessage, Version};
+use raft::{KnownSetting, MergeError, Setting, SettingsMessage, Version};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -118,7 +118,7 @@ impl TargetKeys {
             async move {
                 let SettingsMessage { given, known } = match group.exchange(id, message, PEER_TIMEOUT).await {
                     Ok(response) => response,
-                    Err(why) => return (id, Err(why)),
+                    Err(why) => return (id, Err(why.to_string())),
                 };
                 if !given.is_empty() {
                     let taken = self.with_store(move |shared, store| shared.merge_received(store, given)).await;
@@ -241,7 +241,7 @@ impl TargetKeys {
 }
 
 impl raft::Settings for TargetKeys {
-    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, MergeError>> {
         Box::pin(async move {
             let response = self.with_store(move |shared, store| {
                 if !message.given.is_empty() {
@@ -254,7 +254,10 @@ impl raft::Settings for TargetKeys {
                     |setting: &Setting| theirs.get(&setting.name).is_none_or(|version| *version < setting.version);
                 Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: inventory(store) })
             });
-            response.await.unwrap_or_else(|| Err("the node failed to read its stored provider API keys".to_owned()))
+            let response = response
+                .await
+                .unwrap_or_else(|| Err("the node failed to read its stored provider API keys".to_owned()));
+            response.map_err(MergeError)
         })
     }
 }

@@ -138,7 +138,8 @@ impl Store {
 }
 
 fn read(path: &Path) -> Result<BTreeMap<TargetName, Entry>, String> {
-    let Some(stored) = private_file::read::<KeyFile>(path)? else { return Ok(BTreeMap::new()) };
+    let stored = private_file::read::<KeyFile>(path).map_err(|error| error.to_string())?;
+    let Some(stored) = stored else { return Ok(BTreeMap::new()) };
     if stored.version != VERSION {
         return Err(format!(
             "the file has format version {}, but this release only supports version {VERSION}",

@@ -80,7 +80,7 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
         return trial_restore::run(context, &backup).await;
     }
     let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
-    encryption::install(&loaded.config.api.seal).map_err(Failure::Usage)?;
+    encryption::install(&loaded.config.api.seal).map_err(|error| Failure::Usage(error.to_string()))?;
     let place = NodeLocation::from_config(&loaded.config.raft);
     let address = config_loader::database_address(&loaded.config.api, &place.data_dir)
         .map_err(|error| Failure::Usage(error.to_string()))?;
@@ -107,8 +107,8 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
 fn read(file: &Path, passphrase: Option<&str>) -> Result<Backup, Failure> {
     let refused = |why: String| Failure::file("read the backup", file, &why);
     let bytes = std::fs::read(file).map_err(|error| refused(error.to_string()))?;
-    let bytes = encryption::decrypt_with_passphrase(passphrase, bytes).map_err(refused)?;
-    Backup::decode(&bytes).map_err(refused)
+    let bytes = encryption::decrypt_with_passphrase(passphrase, bytes).map_err(|error| refused(error.to_string()))?;
+    Backup::decode(&bytes).map_err(|error| refused(error.to_string()))
 }
 
 /// Restores the ledger and the nodes' setting files.

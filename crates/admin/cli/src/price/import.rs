@@ -45,9 +45,9 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
     let wrong = |why: String| Failure::Usage(ensure_period(&format!("Could not import \"{}\": {why}", file.display())));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
     let text = decode(&bytes).map_err(wrong)?;
-    let catalogue = Catalogue::parse(&text).map_err(wrong)?;
+    let catalogue = Catalogue::parse(&text).map_err(|error| wrong(error.to_string()))?;
     let selection = if options.all {
-        Selection::for_all(&catalogue).map_err(wrong)?
+        Selection::for_all(&catalogue).map_err(|error| wrong(error.to_string()))?
     } else {
         let list = context.client.call(prices::LIST.request()).await?;
         let Ok(ServedModelsReport { served, without_price }) = ServedModelsReport::deserialize(list.json()) else {
@@ -55,7 +55,7 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
                 "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
             ));
         };
-        let mut selection = Selection::for_served(&catalogue, &served).map_err(wrong)?;
+        let mut selection = Selection::for_served(&catalogue, &served).map_err(|error| wrong(error.to_string()))?;
         // Do not report models that already have a price.
         selection.not_found.retain(|model| without_price.contains(model));
         selection.at_nothing.retain(|model| without_price.contains(model));

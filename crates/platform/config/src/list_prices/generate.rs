@@ -1,7 +1,7 @@
 //! Builds `prices.txt` from LiteLLM's catalog.
 
 use super::{corrections, format};
-use crate::price_catalogue::Catalogue;
+use crate::price_catalogue::{Catalogue, CatalogueError};
 use std::collections::BTreeMap;
 
 /// The prefixes in the file, and the beginnings of the catalog's provider names that belong to each.
@@ -26,13 +26,14 @@ const PROVIDERS: [(&str, &str); 14] = [
 ///
 /// # Errors
 /// Returns an error if the catalog cannot be parsed.
-pub fn generate(catalog: &str, date: &str, source: &str) -> Result<String, String> {
+pub fn generate(catalog: &str, date: &str, source: &str) -> Result<String, CatalogueError> {
     let catalog = Catalogue::parse(catalog)?;
     let mut prices = BTreeMap::new();
     for key in catalog.names().filter(|key| !key.contains([' ', '*'])) {
         let provider = catalog.provider(key).unwrap_or_default();
         let Some((prefix, _)) = PROVIDERS.iter().find(|(_, known)| provider.starts_with(known)) else { continue };
-        let Some(entry) = catalog.entry(key)?.filter(|entry| entry.price.is_known()) else { continue };
+        let entry = catalog.entry(key).map_err(CatalogueError::InvalidEntry)?;
+        let Some(entry) = entry.filter(|entry| entry.price.is_known()) else { continue };
         let own = key.strip_prefix(prefix).and_then(|rest| rest.strip_prefix('/'));
         let name = format!("{prefix}/{}", own.unwrap_or(key));
         if own.is_some() || !prices.contains_key(&name) {

@@ -1,6 +1,6 @@
 //! Selects the catalog prices that a gateway needs.
 
-use super::{Catalogue, Entry};
+use super::{Catalogue, CatalogueError, Entry};
 use crate::prices::Price;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,10 +40,10 @@ impl Selection {
     ///
     /// # Errors
     /// Returns an error if a field cannot be parsed. The message contains the field's name.
-    pub fn for_all(catalogue: &Catalogue<'_>) -> Result<Self, String> {
+    pub fn for_all(catalogue: &Catalogue<'_>) -> Result<Self, CatalogueError> {
         let mut selection = Self::default();
         for name in catalogue.names() {
-            if let Some(entry) = catalogue.entry(name)? {
+            if let Some(entry) = catalogue.entry(name).map_err(CatalogueError::InvalidEntry)? {
                 selection.add(name, entry);
             }
         }
@@ -54,17 +54,17 @@ impl Selection {
     ///
     /// # Errors
     /// Returns an error if a field cannot be parsed. The message contains the field's name.
-    pub fn for_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, String> {
+    pub fn for_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, CatalogueError> {
         let mut selection = Self::default();
         let own: BTreeSet<&str> = served.iter().map(|served| served.model.as_str()).collect();
         for served in served {
             let is_fixed = |upstream: &Upstream| upstream.model.as_ref().is_some_and(|model| !model.contains('*'));
             let is_one = !served.model.contains('*') || served.upstreams.iter().any(is_fixed);
             let found = match is_one {
-                true => selection.add_most_expensive(catalogue, served)?,
-                false => selection.add_matching(catalogue, served, &own)?,
+                true => selection.add_most_expensive(catalogue, served),
+                false => selection.add_matching(catalogue, served, &own),
             };
-            if !found {
+            if !found.map_err(CatalogueError::InvalidEntry)? {
                 selection.not_found.insert(served.model.clone());
             }
         }

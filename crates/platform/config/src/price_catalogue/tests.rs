@@ -97,7 +97,7 @@ fn a_file_that_is_not_a_catalog_is_rejected_with_a_reason() {
         ("[1, 2]", "must be a JSON object"),
         (r#"{ "name": "package", "version": "1" }"#, "contains no model"),
     ] {
-        let problem = Catalogue::parse(text).err().unwrap();
+        let problem = Catalogue::parse(text).err().unwrap().to_string();
         assert!(problem.contains(said) && problem.contains(NAME), "{problem}");
     }
 }

@@ -5,17 +5,34 @@ use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection, Row as _};
 use std::collections::BTreeMap;
 
+/// The reason that another application's tables could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadTablesError {
+    /// The URL is not a PostgreSQL URL.
+    #[error("the database URL must have the format postgres://USER:PASSWORD@HOST/NAME")]
+    InvalidUrl,
+    /// The database is unavailable or rejected a query.
+    #[error("{0}")]
+    Database(String),
+    /// A row of the named table is not valid JSON.
+    #[error("failed to read a row of {0}: {1}")]
+    InvalidRow(&'static str, serde_json::Error),
+}
+
 /// Returns the rows of each table as JSON objects. A missing table has no rows.
 ///
 /// # Errors
 /// Returns an error if the database is unavailable or denies read access.
-pub async fn read_tables(url: &str, tables: &[&'static str]) -> Result<BTreeMap<&'static str, Vec<Value>>, String> {
+pub async fn read_tables(
+    url: &str,
+    tables: &[&'static str],
+) -> Result<BTreeMap<&'static str, Vec<Value>>, ReadTablesError> {
     let said = |error: sqlx::Error| match &error {
-        sqlx::Error::Database(refused) => refused.message().to_owned(),
-        _ => error.to_string(),
+        sqlx::Error::Database(refused) => ReadTablesError::Database(refused.message().to_owned()),
+        _ => ReadTablesError::Database(error.to_string()),
     };
     let options = gateway_config::postgres_hosts(url).and_then(|hosts| hosts.into_iter().next());
-    let options = options.ok_or("the database URL must have the format postgres://USER:PASSWORD@HOST/NAME")?;
+    let options = options.ok_or(ReadTablesError::InvalidUrl)?;
     let options = options.application_name("tokligence").extra_float_digits(None);
     let mut connection = PgConnection::connect_with(&options).await.map_err(said)?;
     let mut reading = connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await.map_err(said)?;
@@ -28,9 +45,7 @@ pub async fn read_tables(url: &str, tables: &[&'static str]) -> Result<BTreeMap<
             let text = format!("SELECT to_jsonb(t)::text AS line FROM public.\"{table}\" AS t");
             for row in sqlx::query(AssertSqlSafe(text)).fetch_all(&mut *reading).await.map_err(said)? {
                 let line: String = row.try_get("line").map_err(said)?;
-                rows.push(
-                    serde_json::from_str(&line).map_err(|error| format!("failed to read a row of {table}: {error}"))?,
-                );
+                rows.push(serde_json::from_str(&line).map_err(|error| ReadTablesError::InvalidRow(table, error))?);
             }
         }
         all.insert(*table, rows);

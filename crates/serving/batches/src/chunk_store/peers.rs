@@ -4,117 +4,245 @@
 use super::{ChunkStore, Listing};
 use engine::batch_line::PEER_REQUEST_PREFIX;
 use futures_util::future::BoxFuture;
-use raft::SettingsMessage;
+use raft::{MergeError, SettingsMessage};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::batches::Id;
 use store::identity::parse_id;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PeerRequest {
-    /// Stores a piece.
-    Put(Id, u64),
-    Get(Id, u64),
-    Remove(Id),
-    /// Lists the pieces that the node has.
-    List,
-    /// Makes the node poll for batches immediately.
-    Look,
-    /// Checks only that the node responds.
-    Present,
+/// The timeouts for calls that transfer data, and for all other calls.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A call to another node about batch files. Its arguments are part of its wire name.
+pub(super) trait FileCall: Copy {
+    /// The type that the responder sends and the caller receives.
+    type Response: ResponseBody;
+    const TIMEOUT: Duration;
+
+    /// Returns the call's wire name, which older releases depend on.
+    fn name(self) -> String;
+
+    /// Encodes the body of the response to this call.
+    fn response_body(self, response: Self::Response) -> Vec<u8> {
+        response.encode()
+    }
 }
 
-impl PeerRequest {
-    fn name(self) -> String {
-        match self {
-            Self::Put(file, number) => format!("{PEER_REQUEST_PREFIX}put/{}/{number}", hex::encode(file)),
-            Self::Get(file, number) => format!("{PEER_REQUEST_PREFIX}get/{}/{number}", hex::encode(file)),
-            Self::Remove(file) => format!("{PEER_REQUEST_PREFIX}remove/{}", hex::encode(file)),
-            Self::List => format!("{PEER_REQUEST_PREFIX}list"),
-            Self::Look => format!("{PEER_REQUEST_PREFIX}look"),
-            Self::Present => format!("{PEER_REQUEST_PREFIX}present"),
-        }
+/// The wire format of a response.
+pub(super) trait ResponseBody {
+    fn encode(self) -> Vec<u8>;
+    fn decode(body: Vec<u8>) -> Self;
+}
+
+impl ResponseBody for () {
+    fn encode(self) -> Vec<u8> {
+        Vec::new()
     }
 
+    fn decode(_: Vec<u8>) {}
+}
+
+impl ResponseBody for Vec<u8> {
+    fn encode(self) -> Vec<u8> {
+        self
+    }
+
+    fn decode(body: Vec<u8>) -> Self {
+        body
+    }
+}
+
+impl ResponseBody for Listing {
+    fn encode(self) -> Vec<u8> {
+        let listed: Vec<_> = self.into_iter().map(|(file, pieces)| (hex::encode(file), pieces)).collect();
+        serde_json::to_vec(&listed).expect("strings and integers can be serialized")
+    }
+
+    fn decode(body: Vec<u8>) -> Self {
+        let listed: Vec<(String, BTreeSet<u64>)> = serde_json::from_slice(&body).unwrap_or_default();
+        listed.into_iter().filter_map(|(file, pieces)| Some((parse_id(&file)?, pieces))).collect()
+    }
+}
+
+/// Stores a piece, which is the request's body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PutCall(pub(super) Id, pub(super) u64);
+
+impl FileCall for PutCall {
+    type Response = ();
+    const TIMEOUT: Duration = TRANSFER_TIMEOUT;
+
+    fn name(self) -> String {
+        format!("{PEER_REQUEST_PREFIX}put/{}/{}", hex::encode(self.0), self.1)
+    }
+}
+
+/// Reads a piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct GetCall(pub(super) Id, pub(super) u64);
+
+impl FileCall for GetCall {
+    type Response = Vec<u8>;
+    const TIMEOUT: Duration = TRANSFER_TIMEOUT;
+
+    fn name(self) -> String {
+        format!("{PEER_REQUEST_PREFIX}get/{}/{}", hex::encode(self.0), self.1)
+    }
+}
+
+/// Deletes all pieces of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RemoveCall(pub(super) Id);
+
+impl FileCall for RemoveCall {
+    type Response = ();
+    const TIMEOUT: Duration = SIGNAL_TIMEOUT;
+
+    fn name(self) -> String {
+        format!("{PEER_REQUEST_PREFIX}remove/{}", hex::encode(self.0))
+    }
+}
+
+/// Lists the pieces that the node has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ListCall;
+
+impl FileCall for ListCall {
+    type Response = Listing;
+    const TIMEOUT: Duration = TRANSFER_TIMEOUT;
+
+    fn name(self) -> String {
+        format!("{PEER_REQUEST_PREFIX}list")
+    }
+}
+
+/// Makes the node poll for batches immediately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LookCall;
+
+impl FileCall for LookCall {
+    type Response = ();
+    const TIMEOUT: Duration = SIGNAL_TIMEOUT;
+
+    fn name(self) -> String {
+        format!("{PEER_REQUEST_PREFIX}look")
+    }
+}
+
+/// Checks only that the node responds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PresentCall;
+
+impl FileCall for PresentCall {
+    type Response = ();
+    const TIMEOUT: Duration = SIGNAL_TIMEOUT;
+
+    fn name(self) -> String {
+        format!("{PEER_REQUEST_PREFIX}present")
+    }
+}
+
+/// A call that this node has received.
+#[derive(Debug, PartialEq, Eq)]
+enum IncomingCall {
+    Put(PutCall),
+    Get(GetCall),
+    Remove(RemoveCall),
+    List(ListCall),
+    Look(LookCall),
+    Present(PresentCall),
+}
+
+impl IncomingCall {
     fn from_name(name: &str) -> Option<Self> {
         Some(match name.strip_prefix(PEER_REQUEST_PREFIX)?.split('/').collect::<Vec<_>>()[..] {
-            ["put", file, number] => Self::Put(parse_id(file)?, number.parse().ok()?),
-            ["get", file, number] => Self::Get(parse_id(file)?, number.parse().ok()?),
-            ["remove", file] => Self::Remove(parse_id(file)?),
-            ["list"] => Self::List,
-            ["look"] => Self::Look,
-            ["present"] => Self::Present,
+            ["put", file, number] => Self::Put(PutCall(parse_id(file)?, number.parse().ok()?)),
+            ["get", file, number] => Self::Get(GetCall(parse_id(file)?, number.parse().ok()?)),
+            ["remove", file] => Self::Remove(RemoveCall(parse_id(file)?)),
+            ["list"] => Self::List(ListCall),
+            ["look"] => Self::Look(LookCall),
+            ["present"] => Self::Present(PresentCall),
             _ => return None,
         })
-    }
-
-    fn timeout(self) -> Duration {
-        Duration::from_secs(if matches!(self, Self::Put(..) | Self::Get(..) | Self::List) { 10 } else { 2 })
     }
 }
 
 impl ChunkStore {
     /// Sends a request to a node and returns the response. Returns `None` if the node does not respond or the operation
     /// fails.
-    pub(super) async fn query_peer(&self, node: u64, question: PeerRequest, body: Vec<u8>) -> Option<Vec<u8>> {
-        let name = question.name();
-        let response = self.group.exchange(node, SettingsMessage::request(&name, body), question.timeout()).await;
-        let response = response
-            .inspect_err(|why| tracing::debug!(node, why, name, "a node did not respond to a batch file request"));
-        response.ok()?.into_body(&name)
+    pub(super) async fn query_peer<C: FileCall>(&self, node: u64, call: C, body: Vec<u8>) -> Option<C::Response> {
+        let name = call.name();
+        let response = self.group.exchange(node, SettingsMessage::request(&name, body), C::TIMEOUT).await;
+        let response = response.inspect_err(|why| {
+            tracing::debug!(node, why = why.to_string(), name, "a node did not respond to a batch file request");
+        });
+        response.ok()?.into_body(&name).map(C::Response::decode)
     }
 
-    async fn handle_peer_request(&self, question: PeerRequest, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
-        match question {
-            PeerRequest::Put(file, number) => self.disk.write(file, number, body.into()).await?,
-            PeerRequest::Get(file, number) => return self.disk.read(file, number).await,
-            PeerRequest::Remove(file) => self.disk.remove(file).await?,
-            PeerRequest::List => {
-                let listed = self.disk.listing().await?.into_iter().map(|(file, pieces)| (hex::encode(file), pieces));
-                return Ok(serde_json::to_vec(&listed.collect::<Vec<_>>())?);
+    async fn handle_peer_request(&self, call: IncomingCall, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
+        Ok(match call {
+            IncomingCall::Put(call @ PutCall(file, number)) => {
+                self.disk.write(file, number, body.into()).await?;
+                call.response_body(())
             }
-            PeerRequest::Look => self.news.notify_one(),
-            PeerRequest::Present => {}
-        }
-        Ok(Vec::new())
-    }
-}
-
-impl raft::Settings for ChunkStore {
-    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
-        Box::pin(async move {
-            let name = message.request_name().unwrap_or_default().to_owned();
-            let question = PeerRequest::from_name(&name).ok_or("this node does not support the requested operation")?;
-            let body = message.into_body(&name).unwrap_or_default();
-            let body = self.handle_peer_request(question, body).await.map_err(|cause| cause.to_string())?;
-            Ok(SettingsMessage::response(&name, body))
+            IncomingCall::Get(call @ GetCall(file, number)) => call.response_body(self.disk.read(file, number).await?),
+            IncomingCall::Remove(call @ RemoveCall(file)) => {
+                self.disk.remove(file).await?;
+                call.response_body(())
+            }
+            IncomingCall::List(call) => call.response_body(self.disk.listing().await?),
+            IncomingCall::Look(call) => {
+                self.news.notify_one();
+                call.response_body(())
+            }
+            IncomingCall::Present(call) => call.response_body(()),
         })
     }
 }
 
-/// Parses the response to [`PeerRequest::List`].
-pub(super) fn parse_listing(body: &[u8]) -> Listing {
-    let listed: Vec<(String, BTreeSet<u64>)> = serde_json::from_slice(body).unwrap_or_default();
-    listed.into_iter().filter_map(|(file, pieces)| Some((parse_id(&file)?, pieces))).collect()
+impl raft::Settings for ChunkStore {
+    fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, MergeError>> {
+        Box::pin(async move {
+            let name = message.request_name().unwrap_or_default().to_owned();
+            let call = IncomingCall::from_name(&name)
+                .ok_or_else(|| MergeError("this node does not support the requested operation".to_owned()))?;
+            let body = message.into_body(&name).unwrap_or_default();
+            let body = self.handle_peer_request(call, body).await.map_err(|cause| MergeError(cause.to_string()))?;
+            Ok(SettingsMessage::response(&name, body))
+        })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const FILE: Id = [0xab; 16];
+
+    #[track_caller]
+    fn assert_name<C: FileCall>(call: C, incoming: fn(C) -> IncomingCall, name: &str) {
+        assert_eq!(call.name(), name);
+        assert_eq!(IncomingCall::from_name(name), Some(incoming(call)));
+    }
+
     #[test]
     fn file_calls_keep_their_released_names() {
-        let file = [0xab; 16];
-        for (call, name) in [
-            (PeerRequest::Put(file, 7), "batches/put/abababababababababababababababab/7"),
-            (PeerRequest::Get(file, 7), "batches/get/abababababababababababababababab/7"),
-            (PeerRequest::Remove(file), "batches/remove/abababababababababababababababab"),
-            (PeerRequest::List, "batches/list"),
-            (PeerRequest::Look, "batches/look"),
-            (PeerRequest::Present, "batches/present"),
-        ] {
-            assert_eq!(call.name(), name);
-            assert_eq!(PeerRequest::from_name(name), Some(call));
-        }
+        assert_name(PutCall(FILE, 7), IncomingCall::Put, "batches/put/abababababababababababababababab/7");
+        assert_name(GetCall(FILE, 7), IncomingCall::Get, "batches/get/abababababababababababababababab/7");
+        assert_name(RemoveCall(FILE), IncomingCall::Remove, "batches/remove/abababababababababababababababab");
+        assert_name(ListCall, IncomingCall::List, "batches/list");
+        assert_name(LookCall, IncomingCall::Look, "batches/look");
+        assert_name(PresentCall, IncomingCall::Present, "batches/present");
+    }
+
+    #[test]
+    fn responses_keep_their_released_bytes() {
+        let listing = Listing::from([(FILE, BTreeSet::from([0, 7]))]);
+        let body = br#"[["abababababababababababababababab",[0,7]]]"#;
+        assert_eq!(ListCall.response_body(listing.clone()), body);
+        assert_eq!(Listing::decode(body.to_vec()), listing);
+        assert_eq!(GetCall(FILE, 7).response_body(b"abc".to_vec()), b"abc");
+        assert!(PutCall(FILE, 7).response_body(()).is_empty());
     }
 }

@@ -161,7 +161,8 @@ impl<'a> BatchApiClient<'a> {
         }
         let asked =
             self.client.call_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
-        timeout(TRANSFER_TIMEOUT, asked).await.map_err(|_| "the request timed out".to_owned())?
+        let response = timeout(TRANSFER_TIMEOUT, asked).await.map_err(|_| "the request timed out".to_owned())?;
+        response.map_err(|error| error.to_string())
     }
 }
 

@@ -35,6 +35,62 @@ pub enum SignUpOutcome {
     WaitsForCode(String),
 }
 
+/// The reason that an operation on the gateway's marketplace account failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AccountError {
+    /// The configuration has no marketplace settings.
+    #[error("The marketplace is not configured on this gateway.")]
+    NotConfigured,
+    /// The gateway has no account.
+    #[error("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")]
+    NoAccount,
+    /// The sign-up request did not accept the current terms.
+    #[error("Read and accept the current marketplace terms (version {TERMS_VERSION}) first.")]
+    TermsOutdated,
+    /// The gateway has accepted neither the buyer's nor the seller's terms.
+    #[error(
+        "This gateway has not accepted the marketplace terms. Run `gateway marketplace enable` to review \
+         and accept them."
+    )]
+    TermsNotAccepted,
+    /// The gateway does not buy.
+    #[error("Buying is disabled on this gateway. Enable it with `gateway marketplace enable --buy`.")]
+    BuyingDisabled,
+    /// Only the marketplace's administrator creates accounts.
+    #[error(
+        "Accounts on this marketplace are created by its administrator. Ask for an API key and set it as \
+         `provider.marketplace.api_key`."
+    )]
+    SignUpClosed,
+    /// The marketplace verifies email addresses, and none was given.
+    #[error("An email address is required to receive the verification code, e.g. `--email ann@example.org`.")]
+    EmailRequired,
+    /// Another account has the email address.
+    #[error(
+        "A marketplace account with this email address already exists. Use a different `--email`, or ask \
+         the marketplace administrator for a new API key."
+    )]
+    EmailInUse,
+    /// The ID of the pending account is malformed.
+    #[error("The account ID is invalid. Use the ID that was returned at sign-up.")]
+    InvalidId,
+    /// The marketplace's response has no API key.
+    #[error("The marketplace did not return an API key.")]
+    NoApiKey,
+    /// This node could not prepare the request.
+    #[error("{0}")]
+    Local(String),
+    /// The marketplace is unreachable or rejected the request.
+    #[error("{0}")]
+    Request(String),
+}
+
+impl AccountError {
+    pub(super) fn from_request(cause: MarketplaceError) -> Self {
+        Self::Request(cause.to_string())
+    }
+}
+
 /// Returns a hash that identifies a configured API key without storing the key. An empty key yields an empty string.
 pub(super) fn key_fingerprint(key: &str) -> String {
     if key.trim().is_empty() { String::new() } else { hex::encode(Sha256::digest(key.trim())) }
@@ -46,25 +102,25 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if no account is created. The message gives the cause and the fix.
-    pub async fn sign_up(&self, terms: &str, email: Option<&str>, name: Option<&str>) -> Result<SignUpOutcome, String> {
+    pub async fn sign_up(
+        &self,
+        terms: &str,
+        email: Option<&str>,
+        name: Option<&str>,
+    ) -> Result<SignUpOutcome, AccountError> {
         if terms != TERMS_VERSION {
-            return Err(format!("Read and accept the current marketplace terms (version {TERMS_VERSION}) first."));
+            return Err(AccountError::TermsOutdated);
         }
         let service = self.anonymous_client()?;
-        let said = service.request(Method::GET, "/health", None).await.map_err(|cause| cause.to_string())?;
-        let by_admin = "Accounts on this marketplace are created by its administrator. Ask for an API key and set it as \
-            `provider.marketplace.api_key`.";
+        let said = service.request(Method::GET, "/health", None).await.map_err(AccountError::from_request)?;
         let email = match (said["accounts"].as_str(), email) {
-            (Some("by_admin"), _) => return Err(by_admin.to_owned()),
+            (Some("by_admin"), _) => return Err(AccountError::SignUpClosed),
             (_, Some(email)) => email.to_owned(),
             // A company-internal marketplace does not verify the address, so a generated name is enough.
-            (Some("open"), None) => format!("gateway-{}@localhost", &self.cluster_name()?[..8]),
-            (_, None) => {
-                return Err(
-                    "An email address is required to receive the verification code, e.g. `--email ann@example.org`."
-                        .to_owned(),
-                );
+            (Some("open"), None) => {
+                format!("gateway-{}@localhost", &self.cluster_name().map_err(AccountError::Local)?[..8])
             }
+            (_, None) => return Err(AccountError::EmailRequired),
         };
         let mut wanted = json!({ "email": email });
         if let Some(name) = name {
@@ -72,11 +128,9 @@ impl Marketplace {
         }
         let made = service.request(Method::POST, "/users", Some(&wanted)).await.map_err(|cause| match cause {
             MarketplaceError::Refused(why) if why.contains("there is an account") || why.contains("already exists") => {
-                "A marketplace account with this email address already exists. Use a different `--email`, or ask \
-                 the marketplace administrator for a new API key."
-                    .to_owned()
+                AccountError::EmailInUse
             }
-            cause => cause.to_string(),
+            cause => AccountError::from_request(cause),
         })?;
         let id = made["id"].as_str().unwrap_or_default().to_owned();
         Ok(self.parse_account(&made).map_or(SignUpOutcome::WaitsForCode(id), SignUpOutcome::Made))
@@ -87,15 +141,12 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if the address cannot be verified.
-    pub async fn verify_email(&self, id: &str, code: &str) -> Result<Account, String> {
+    pub async fn verify_email(&self, id: &str, code: &str) -> Result<Account, AccountError> {
         // The ID becomes part of a URL path, so it must be validated.
         let is_id = !id.is_empty() && id.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
-        let path = is_id
-            .then(|| format!("/users/{id}/proof"))
-            .ok_or("The account ID is invalid. Use the ID that was returned at sign-up.")?;
+        let path = is_id.then(|| format!("/users/{id}/proof")).ok_or(AccountError::InvalidId)?;
         let said = self.anonymous_client()?.request(Method::POST, &path, Some(&json!({ "code": code }))).await;
-        self.parse_account(&said.map_err(|cause| cause.to_string())?)
-            .ok_or_else(|| "The marketplace did not return an API key.".to_owned())
+        self.parse_account(&said.map_err(AccountError::from_request)?).ok_or(AccountError::NoApiKey)
     }
 
     /// Rotates the account's API key. The marketplace rejects the previous key from then on.
@@ -103,13 +154,11 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if there is no account or the marketplace does not issue a new key.
-    pub async fn rotate_key(&self) -> Result<Account, String> {
-        let member = self
-            .member()
-            .ok_or("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")?;
+    pub async fn rotate_key(&self) -> Result<Account, AccountError> {
+        let member = self.member().ok_or(AccountError::NoAccount)?;
         let said =
-            member.service.request(Method::POST, "/users/me/key", None).await.map_err(|cause| cause.to_string())?;
-        let account = self.parse_account(&said).ok_or("The marketplace did not return an API key.")?;
+            member.service.request(Method::POST, "/users/me/key", None).await.map_err(AccountError::from_request)?;
+        let account = self.parse_account(&said).ok_or(AccountError::NoApiKey)?;
         Ok(Account { secret: member.secret.clone(), ..account })
     }
 
@@ -120,8 +169,8 @@ impl Marketplace {
     }
 
     /// Returns an unauthenticated marketplace client, for use before an account exists.
-    fn anonymous_client(&self) -> Result<MarketplaceClient, String> {
-        let config = self.config().ok_or("The marketplace is not configured on this gateway.")?;
-        MarketplaceClient::new(&config.provider.marketplace.base_url, "")
+    fn anonymous_client(&self) -> Result<MarketplaceClient, AccountError> {
+        let config = self.config().ok_or(AccountError::NotConfigured)?;
+        MarketplaceClient::new(&config.provider.marketplace.base_url, "").map_err(AccountError::Local)
     }
 }

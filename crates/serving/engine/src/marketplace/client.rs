@@ -46,7 +46,8 @@ impl MarketplaceClient {
     ///
     /// Returns an error if the HTTP client cannot be created.
     pub(super) fn new(base_url: &str, key: &str) -> Result<Self, String> {
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?);
+        let tls = net::tls::config().map_err(|error| error.to_string())?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let http = http.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| error.to_string())?;
         Ok(Self { http, base_url: base_url.trim_end_matches('/').to_owned(), key: key.trim().to_owned() })
     }

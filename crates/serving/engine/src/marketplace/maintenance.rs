@@ -2,13 +2,13 @@
 //! listings up to date.
 
 use super::agreement::{self, ListedOffer};
-use super::{Marketplace, MarketplaceError, Member};
+use super::{AgreementCall, Marketplace, MarketplaceError, Member};
 use base::clock;
 use futures_util::future::{BoxFuture, join_all};
 use gateway_config::Publication;
 use http::Method;
 use jobs::{Job, Jobs, Reporter, Schedule};
-use raft::{KnownSetting, SettingsMessage, Version};
+use raft::SettingsMessage;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -24,8 +24,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HEALTH_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval between a selling gateway's heartbeats. The marketplace waits one minute for a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
-/// The setting name that announces a changed agreement in the settings exchange between nodes.
-const AGREEMENT_SETTING: &str = "marketplace/agreement";
 /// The maximum time that another node can take to read the agreement. The exchange adds the measured round trip.
 const PEER_RELOAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after a failed marketplace call.
@@ -88,15 +86,15 @@ impl Marketplace {
         }
     }
 
-    /// Handles another node's notification that the agreement has changed. Returns `None` for any other message.
-    pub fn handle_reload_request(&self, message: &SettingsMessage) -> Option<BoxFuture<'static, ()>> {
-        message.known.iter().find(|known| known.name == AGREEMENT_SETTING)?;
+    /// Handles another node's notification that the agreement has changed.
+    pub fn handle_reload_request(&self, call: AgreementCall) -> BoxFuture<'static, SettingsMessage> {
         let member = self.member();
-        Some(Box::pin(async move {
+        Box::pin(async move {
             if let Some(member) = member {
                 member.reload_agreement().await;
             }
-        }))
+            call.response()
+        })
     }
 }
 
@@ -116,11 +114,7 @@ impl Member {
         let group = self.leader.group();
         let own = group.identity().node_id;
         let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
-        let told = others.map(|id| {
-            let known =
-                KnownSetting { name: AGREEMENT_SETTING.to_owned(), version: Version::default(), is_overruled: false };
-            group.exchange(id, SettingsMessage { given: Vec::new(), known: vec![known] }, PEER_RELOAD_TIMEOUT)
-        });
+        let told = others.map(|id| group.exchange(id, AgreementCall.request(), PEER_RELOAD_TIMEOUT));
         join_all(told).await;
     }
 

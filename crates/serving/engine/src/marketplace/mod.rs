@@ -9,15 +9,17 @@ mod buyer_auth;
 mod client;
 mod deal;
 mod maintenance;
+mod peer_calls;
 mod preemption;
 mod reports;
 mod sales;
 mod supplier_cache;
 
-pub use account::{Account, SignUpOutcome};
+pub use account::{Account, AccountError, SignUpOutcome};
 pub use agreement::{Agreement, BUYER_TERMS, ListedOffer, SELLER_TERMS, TERMS_VERSION, TermsReply};
 pub use buyer_auth::PASS_HEADER;
 pub use deal::{Deal, PREEMPTED_MARKER};
+pub use peer_calls::{AgreementCall, PreemptionCall};
 pub use sales::RunningSale;
 
 use crate::error::Error;
@@ -116,9 +118,9 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if the API key cannot be read or the HTTP client cannot be created.
-    pub fn new(config: &Config, identity: Identity, leader: Leader, data_dir: &Path) -> Result<Self, String> {
+    pub fn new(config: &Config, identity: Identity, leader: Leader, data_dir: &Path) -> Result<Self, SetupError> {
         let key = config.provider.marketplace.api_key.reveal();
-        let key = key.map_err(|error| format!("provider.marketplace.api_key: {error}"))?;
+        let key = key.map_err(|error| SetupError(format!("provider.marketplace.api_key: {error}")))?;
         let parts = MemberParts {
             config: config.clone(),
             identity,
@@ -130,7 +132,7 @@ impl Marketplace {
         let marketplace = Self(Arc::new(shared));
         let key = key.trim();
         if !key.is_empty() {
-            marketplace.join(key, key)?;
+            marketplace.join(key, key).map_err(SetupError)?;
         }
         Ok(marketplace)
     }
@@ -335,12 +337,9 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if buying is disabled or discovery fails.
-    pub async fn list_suppliers(&self, model: &str) -> Result<Vec<Value>, String> {
-        let member = self
-            .member()
-            .filter(|member| member.is_buying())
-            .ok_or("Buying is disabled on this gateway. Enable it with `gateway marketplace enable --buy`.")?;
-        let (found, _) = member.supply.get(&model.into()).await.map_err(|cause| cause.to_string())?;
+    pub async fn list_suppliers(&self, model: &str) -> Result<Vec<Value>, AccountError> {
+        let member = self.member().filter(|member| member.is_buying()).ok_or(AccountError::BuyingDisabled)?;
+        let (found, _) = member.supply.get(&model.into()).await.map_err(AccountError::from_request)?;
         Ok(supplier_cache::to_json(&found))
     }
 
@@ -349,25 +348,24 @@ impl Marketplace {
     /// # Errors
     ///
     /// Returns an error if there is no account, the terms are not accepted, or the marketplace request fails.
-    pub async fn spend_summary(&self) -> Result<Value, String> {
-        let member = self
-            .member()
-            .ok_or("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")?;
+    pub async fn spend_summary(&self) -> Result<Value, AccountError> {
+        let member = self.member().ok_or(AccountError::NoAccount)?;
         if !member.is_buying() && !member.is_selling() {
-            return Err(
-                "This gateway has not accepted the marketplace terms. Run `gateway marketplace enable` to review \
-                 and accept them."
-                    .to_owned(),
-            );
+            return Err(AccountError::TermsNotAccepted);
         }
         let ask = async |path: &str| {
-            member.service.request(Method::GET, path, None).await.map_err(|cause: MarketplaceError| cause.to_string())
+            member.service.request(Method::GET, path, None).await.map_err(AccountError::from_request)
         };
         let account = ask("/users/me").await?;
         let summary = ask("/usage/summary").await?;
         Ok(json!({ "account": account, "summary": summary["summary"] }))
     }
 }
+
+/// The error for a configured marketplace account that this node cannot use.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SetupError(String);
 
 /// The reason that the agreement could not be updated.
 #[derive(Debug)]

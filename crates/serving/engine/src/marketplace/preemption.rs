@@ -1,13 +1,10 @@
 //! Frees capacity for a local request by preempting the newest response that runs for a buyer. This node is tried
 //! first, then the other nodes.
 
-use super::Marketplace;
+use super::{Marketplace, PreemptionCall};
 use base::clock;
-use raft::{KnownSetting, Setting, SettingsMessage, Version};
+use raft::SettingsMessage;
 use std::time::Duration;
-
-/// The setting name that marks a preemption request in the settings exchange between nodes.
-const PREEMPT_SETTING: &str = "marketplace/room";
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -29,31 +26,19 @@ impl Marketplace {
         }
         let group = member.leader.group();
         let own = group.identity().node_id;
+        let call = PreemptionCall { pool };
         for other in group.members().iter().filter(|other| other.id != own) {
-            let asked = Setting {
-                name: PREEMPT_SETTING.to_owned(),
-                version: Version::default(),
-                body: pool.as_bytes().to_vec(),
-            };
-            let message = SettingsMessage { given: vec![asked], known: Vec::new() };
+            let response = group.exchange(other.id, call.request(), PEER_TIMEOUT).await;
             // A node that does not respond is treated as having nothing to preempt.
-            if group.exchange(other.id, message, PEER_TIMEOUT).await.is_ok_and(|answer| is_preempt_message(&answer)) {
+            if response.is_ok_and(|response| PreemptionCall::parse_response(&response)) {
                 return;
             }
         }
         *empty_until = clock::boot() + NO_SALES_BACKOFF;
     }
 
-    /// Handles a preemption request from another node. Returns `None` if `message` is not a preemption request.
-    pub fn handle_preempt_request(&self, message: &SettingsMessage) -> Option<SettingsMessage> {
-        let asked = message.given.first().filter(|setting| setting.name == PREEMPT_SETTING)?;
-        let pool = String::from_utf8_lossy(&asked.body);
-        let has_ended = self.member().is_some_and(|member| member.sales.preempt_newest(&pool));
-        let done = KnownSetting { name: PREEMPT_SETTING.to_owned(), version: Version::default(), is_overruled: false };
-        Some(SettingsMessage { given: Vec::new(), known: has_ended.then_some(done).into_iter().collect() })
+    /// Handles a preemption request from another node.
+    pub fn handle_preempt_request(&self, call: &PreemptionCall) -> SettingsMessage {
+        PreemptionCall::response(self.member().is_some_and(|member| member.sales.preempt_newest(&call.pool)))
     }
-}
-
-fn is_preempt_message(answer: &SettingsMessage) -> bool {
-    answer.known.iter().any(|known| known.name == PREEMPT_SETTING)
 }

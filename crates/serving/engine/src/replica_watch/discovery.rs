@@ -65,7 +65,8 @@ impl ReplicaFinder {
             Some(client) => client,
             None => {
                 let pem = tokio::fs::read(dir.join("ca.crt")).await.unwrap_or_default();
-                let tls = net::tls::config_with(&CertificateDer::pem_slice_iter(&pem).flatten().collect::<Vec<_>>())?;
+                let authorities: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
+                let tls = net::tls::config_with(&authorities).map_err(|cause| cause.to_string())?;
                 let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy();
                 builder.redirect(reqwest::redirect::Policy::none()).build().map_err(|cause| cause.to_string())?
             }

@@ -39,7 +39,8 @@ impl Collector {
         }
         let base = url.trim_end_matches('/');
         let url = if base.ends_with("/v1/traces") { base.to_owned() } else { format!("{base}/v1/traces") };
-        let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(RESPONSE_TIMEOUT);
+        let tls = net::tls::config().map_err(|error| error.to_string())?;
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(RESPONSE_TIMEOUT);
         let http = http.build().map_err(|error| error.to_string())?;
         Ok(Some(Self { http, url, authorization }))
     }

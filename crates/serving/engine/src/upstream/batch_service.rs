@@ -7,6 +7,17 @@ use bytes::Bytes;
 use gateway_config::Dialect;
 use http::{HeaderMap, Method};
 
+/// The reason that a provider's batch or file API did not respond.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BatchServiceError {
+    /// The target is not an HTTP server.
+    #[error("the target has no base URL")]
+    NoBaseUrl,
+    /// The request failed.
+    #[error("{0}")]
+    Request(String),
+}
+
 impl Target {
     /// Returns whether the target could have a batch API like OpenAI's or Anthropic's. Cloud providers use different
     /// batch APIs.
@@ -29,16 +40,17 @@ impl Client {
         (method, path): (Method, &str),
         mut headers: HeaderMap,
         body: Option<Bytes>,
-    ) -> Result<UpstreamResponse, String> {
+    ) -> Result<UpstreamResponse, BatchServiceError> {
         let TargetLocation::Http { base, credentials } = &target.place else {
-            return Err("the target has no base URL".to_owned());
+            return Err(BatchServiceError::NoBaseUrl);
         };
         let credential = credentials.active().credential;
         credential.iter().for_each(|credential| credential.add_header(&mut headers));
         add_required_headers(target.dialect, &mut headers);
         let mut request = reqwest::Request::new(method, join_url(base, path));
         (*request.headers_mut(), *request.body_mut()) = (headers, body.map(Into::into));
-        let answer = self.send_side_request(request).await.map_err(|cause| cause.to_string())?;
+        let answer =
+            self.send_side_request(request).await.map_err(|cause| BatchServiceError::Request(cause.to_string()))?;
         Ok(secret_masking::mask_credential(answer, credential.as_ref(), base))
     }
 }

@@ -36,26 +36,49 @@ enum Keys {
     OfMachine(Arc<CloudIdentity>),
 }
 
+/// The error for a bucket setting in `[batches]` that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("batches.{key}: {cause}")]
+pub struct BucketConfigError {
+    key: &'static str,
+    cause: String,
+}
+
+/// The reason that a bucket request failed. The message is meant for the log.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BucketError {
+    /// The bucket does not exist.
+    #[error("the bucket does not exist")]
+    NotFound,
+    /// Every attempt failed. The value describes the last failure.
+    #[error("{0}")]
+    Request(String),
+}
+
 impl Bucket {
     /// Returns the bucket that is configured in `[batches]`, if any.
     ///
     /// # Errors
     ///
     /// Returns an error if the URL is invalid or an access key cannot be read.
-    pub fn from_config(config: &Config, client: &Client) -> Result<Option<Self>, String> {
+    pub fn from_config(config: &Config, client: &Client) -> Result<Option<Self>, BucketConfigError> {
         let own = &config.batches;
         if own.s3_url.is_empty() {
             return Ok(None);
         }
-        let url = Url::parse(&own.s3_url).map_err(|cause| format!("batches.s3_url: {cause}"))?;
+        let url =
+            Url::parse(&own.s3_url).map_err(|cause| BucketConfigError { key: "s3_url", cause: cause.to_string() })?;
         let keys = if own.s3_access_key_id.is_empty() {
             Keys::OfMachine(client.identity_for_s3(&own.s3_region, &config.cloud_variables))
         } else {
-            let id = own.s3_access_key_id.reveal().map_err(|cause| format!("batches.s3_access_key_id: {cause}"))?;
+            let id = own
+                .s3_access_key_id
+                .reveal()
+                .map_err(|cause| BucketConfigError { key: "s3_access_key_id", cause: cause.to_string() })?;
             let secret = own.s3_secret_access_key.reveal();
             Keys::Configured(AuthSecret::from_aws_keys(
                 id,
-                secret.map_err(|cause| format!("batches.s3_secret_access_key: {cause}"))?,
+                secret.map_err(|cause| BucketConfigError { key: "s3_secret_access_key", cause: cause.to_string() })?,
             ))
         };
         Ok(Some(Self { client: client.clone(), url, region: own.s3_region.clone(), keys }))
@@ -65,17 +88,17 @@ impl Bucket {
     ///
     /// # Errors
     ///
-    /// Returns an error message for the log if the request fails.
-    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), String> {
-        self.send(Method::PUT, name, bytes).await?.map(drop).ok_or_else(|| "the bucket does not exist".to_owned())
+    /// Returns an error if the request fails.
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
+        self.send(Method::PUT, name, bytes).await?.map(drop).ok_or(BucketError::NotFound)
     }
 
     /// Reads an object. Returns `None` if it does not exist.
     ///
     /// # Errors
     ///
-    /// Returns an error message for the log if the request fails.
-    pub async fn get(&self, name: &str) -> Result<Option<Bytes>, String> {
+    /// Returns an error if the request fails.
+    pub async fn get(&self, name: &str) -> Result<Option<Bytes>, BucketError> {
         self.send(Method::GET, name, Bytes::new()).await
     }
 
@@ -83,12 +106,12 @@ impl Bucket {
     ///
     /// # Errors
     ///
-    /// Returns an error message for the log if the request fails.
-    pub async fn delete(&self, name: &str) -> Result<(), String> {
+    /// Returns an error if the request fails.
+    pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         self.send(Method::DELETE, name, Bytes::new()).await.map(drop)
     }
 
-    async fn send(&self, method: Method, name: &str, body: Bytes) -> Result<Option<Bytes>, String> {
+    async fn send(&self, method: Method, name: &str, body: Bytes) -> Result<Option<Bytes>, BucketError> {
         let mut why = String::new();
         for tried in 0..ATTEMPTS_MAX {
             tokio::time::sleep(Duration::from_millis(200) * tried).await;
@@ -108,7 +131,7 @@ impl Bucket {
                 Err(_) => "the request to the bucket timed out".to_owned(),
             };
         }
-        Err(why)
+        Err(BucketError::Request(why))
     }
 
     async fn send_once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {

@@ -150,7 +150,8 @@ impl Store {
 }
 
 fn read(path: &Path) -> Result<StoredDocuments, String> {
-    let Some(stored) = private_file::read::<DocumentFile>(path)? else { return Ok(StoredDocuments::default()) };
+    let stored = private_file::read::<DocumentFile>(path).map_err(|error| error.to_string())?;
+    let Some(stored) = stored else { return Ok(StoredDocuments::default()) };
     if stored.version != VERSION {
         return Err(format!(
             "the file has format version {}, but this release only supports version {VERSION}",

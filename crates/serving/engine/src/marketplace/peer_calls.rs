@@ -1,0 +1,87 @@
+//! The marketplace calls that nodes send to each other through the settings exchange. Older releases depend on their
+//! names and envelopes.
+
+use raft::{KnownSetting, Setting, SettingsMessage, Version};
+
+/// Notifies a node that the agreement has changed. The response is empty.
+#[derive(Debug, PartialEq, Eq)]
+pub struct AgreementCall;
+
+impl AgreementCall {
+    /// The call's wire name.
+    pub const NAME: &str = "marketplace/agreement";
+
+    pub(super) fn request(&self) -> SettingsMessage {
+        SettingsMessage::request(Self::NAME, Vec::new())
+    }
+
+    pub(super) fn response(&self) -> SettingsMessage {
+        SettingsMessage::default()
+    }
+}
+
+/// Requests that a node preempt its newest sold response in a pool. The response is whether the node had one.
+///
+/// Unlike other calls, the request is only a given setting, and a positive response is a known setting.
+#[derive(Debug, PartialEq, Eq)]
+pub struct PreemptionCall {
+    /// The name of the pool that needs capacity.
+    pub pool: String,
+}
+
+impl PreemptionCall {
+    const NAME: &str = "marketplace/room";
+
+    /// Parses a request. Returns `None` if `message` is not a preemption request.
+    pub fn parse(message: &SettingsMessage) -> Option<Self> {
+        let setting = message.given.first().filter(|setting| setting.name == Self::NAME)?;
+        Some(Self { pool: String::from_utf8_lossy(&setting.body).into_owned() })
+    }
+
+    pub(super) fn request(&self) -> SettingsMessage {
+        let body = self.pool.as_bytes().to_vec();
+        let setting = Setting { name: Self::NAME.to_owned(), version: Version::default(), body };
+        SettingsMessage { given: vec![setting], known: Vec::new() }
+    }
+
+    pub(super) fn response(has_preempted: bool) -> SettingsMessage {
+        let done = KnownSetting { name: Self::NAME.to_owned(), version: Version::default(), is_overruled: false };
+        SettingsMessage { given: Vec::new(), known: has_preempted.then_some(done).into_iter().collect() }
+    }
+
+    /// Returns whether the node that sent `response` has preempted a sold response.
+    pub(super) fn parse_response(response: &SettingsMessage) -> bool {
+        response.known.iter().any(|known| known.name == Self::NAME)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VERSION: Version = Version { number: 0, node: 0 };
+
+    fn known(name: &str) -> SettingsMessage {
+        let known = KnownSetting { name: name.into(), version: VERSION, is_overruled: false };
+        SettingsMessage { given: Vec::new(), known: vec![known] }
+    }
+
+    #[test]
+    fn the_agreement_call_keeps_its_released_name_and_envelopes() {
+        assert_eq!(AgreementCall.request(), known("marketplace/agreement"));
+        assert_eq!(AgreementCall.response(), SettingsMessage::default());
+    }
+
+    #[test]
+    fn the_preemption_call_keeps_its_released_name_and_envelopes() {
+        let call = PreemptionCall { pool: "llama".into() };
+        let given = vec![Setting { name: "marketplace/room".into(), version: VERSION, body: b"llama".to_vec() }];
+        let request = SettingsMessage { given, known: Vec::new() };
+        assert_eq!(call.request(), request);
+        assert_eq!(PreemptionCall::parse(&request), Some(call));
+        for (has_preempted, response) in [(true, known("marketplace/room")), (false, SettingsMessage::default())] {
+            assert_eq!(PreemptionCall::response(has_preempted), response);
+            assert_eq!(PreemptionCall::parse_response(&response), has_preempted);
+        }
+    }
+}
