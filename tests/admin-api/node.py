@@ -22,6 +22,8 @@ listen = "127.0.0.1:$PORT"
 [identity]
 database_url = "sqlite:$FOLDER/identity.db"
 admin_key = "$ADMIN_KEY"
+[usage]
+low_disk_percent = 0
 [provider.local.m]
 dialect = "openai"
 base_url = "$PROVIDER/v1"

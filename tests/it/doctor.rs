@@ -41,6 +41,14 @@ async fn a_healthy_cluster_has_no_findings() {
 }
 
 #[tokio::test]
+async fn a_disk_with_less_free_space_than_the_threshold_is_reported() {
+    let app = app().pool("m", |pool| pool).set("usage.low_disk_percent", 100).start().await.unwrap();
+    let found = says_first(&app.gateway, "disk_nearly_full").await;
+    assert_eq!(found["severity"], "warning", "{found}");
+    assert_eq!(ask(&app.client).await, 200);
+}
+
+#[tokio::test]
 async fn a_failing_provider_is_reported_with_its_cause() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 3).script(Reply::status(503)).start().await.unwrap();
     for _ in 0..4 {

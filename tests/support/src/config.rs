@@ -30,6 +30,8 @@ impl Config {
             .set("identity.admin_key", admin_key)
             // Keep sending requests to upstreams that fail on purpose. Circuit breaker tests override this setting.
             .set("circuit.failures", 0)
+            // What `doctor` reports must not depend on how full the test machine's disk is.
+            .set("usage.low_disk_percent", 0)
     }
 
     /// Sets a key by its dotted path, for example `scheduling.queue_timeout_ms`.

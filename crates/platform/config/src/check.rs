@@ -80,6 +80,9 @@ fn upstream(upstream: &Upstream, found: &mut Vec<Problem>) {
 
 fn usage(usage: &Usage, found: &mut Vec<Problem>) {
     require_positive("usage", "sync_interval_ms", usage.sync_interval_ms, found);
+    if usage.low_disk_percent > 100 {
+        found.push(Problem::new("usage.low_disk_percent", "must be a percentage from 0 to 100"));
+    }
     let rows = usage.retention_days;
     let sums = usage.sums_retention_days;
     if sums > 0 && (rows == 0 || sums < rows) {

@@ -19,6 +19,8 @@ pub struct Usage {
     pub decisions_days: u64,
     /// The maximum size of the decision records in the database. Beyond this size, the oldest records are deleted.
     pub decisions_max_mb: u64,
+    /// The percentage of free space on the journal's disk below which `doctor` warns. 0 disables the warning.
+    pub low_disk_percent: u64,
 }
 
 impl Default for Usage {
@@ -30,6 +32,7 @@ impl Default for Usage {
             journal_keep_mb: 128,
             decisions_days: 14,
             decisions_max_mb: 10_240,
+            low_disk_percent: 5,
         }
     }
 }

@@ -103,6 +103,8 @@ pub struct App {
     pub identity: Identity,
     /// The journal in which usage is recorded.
     pub journal: Journal,
+    /// The percentage of free space on the journal's disk below which `doctor` warns.
+    pub low_disk_percent: u64,
     /// The read-only view of the ledger.
     pub board: Arc<dyn LimitStatus>,
     pub metrics: Arc<Metrics>,
@@ -187,6 +189,7 @@ impl App {
             identity: parts.identity,
             decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
             journal: parts.journal,
+            low_disk_percent: config.usage.low_disk_percent,
             board: parts.board,
             firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
             overload: Overload::new(config.http.max_connections, parts.metrics.registry())?,

@@ -27,8 +27,6 @@ const INCIDENT_RETENTION: Duration = Duration::from_secs(600);
 const SATURATED_PERMILLE: u64 = 500;
 /// The queue time after which another cause is reported if no limit is close to being reached.
 const UNEXPLAINED_WAIT_MIN: Duration = Duration::from_secs(5);
-/// The percentage of free disk space below which a node is about to stop.
-const LOW_DISK_PERCENT: u64 = 5;
 
 /// The longest round trip between nodes that the longest election timeouts support.
 const ROUND_TRIP_MS_MAX: u128 = 350;
@@ -109,7 +107,7 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
         ];
         all.push(new_finding("disk_full", &node, true, text(texts)));
     } else if let Some((free, size)) = app.journal.disk()
-        && free < size / 100 * LOW_DISK_PERCENT
+        && free < size / 100 * app.low_disk_percent
     {
         let what = format!("{node} has only {} MiB of free space on the disk that contains `data_dir`", free >> 20);
         let texts = [

@@ -36,6 +36,7 @@ struct Fixture {
 fn config() -> Config {
     let mut config = Config::default();
     config.scheduling.default_priority = 6;
+    config.usage.low_disk_percent = 0;
     let pools = &mut config.provider.local.pools;
     for model in ["m", "org/model-*"] {
         pools.insert(model.to_owned(), Pool { dialect: Dialect::Loopback, ..Pool::default() });
