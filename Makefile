@@ -15,7 +15,7 @@ DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt doc-tests proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference screenshots fmt fmt-check clippy clippy-sabotage lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short admin-golden admin-client monitoring manifests ci clean
 
 help: ## List the targets
 	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
@@ -62,6 +62,9 @@ test: services ## Install missing services, then run all tests
 
 bt: ## Run only the Rust tests, with the services that are already installed
 	$(CARGO) test --workspace
+
+doc-tests: ## Run the examples in doc comments, which nextest does not run
+	$(CARGO) test --workspace --doc
 
 proto: ## Generate proto/src/messages from proto/proto
 	$(CARGO) run --quiet --locked --manifest-path proto/generate/Cargo.toml
@@ -201,7 +204,7 @@ docs: ## Build the manual as a searchable site in target/docs (needs mdbook)
 docs-reference: ## Regenerate the manual's reference pages from the code
 	UPDATE_DOCS=1 $(CARGO) test --workspace --lib --bins --test it -- reference the_manuals_table
 
-pictures: ## Retake the manual's screenshots of the console
+screenshots: ## Retake the manual's screenshots of the console
 	PICTURES=$(CURDIR)/target/pictures $(CARGO) test -p tokligence-node --test it -- console::every_page_fits_its_window
 	cp target/pictures/now.png docs/images/overview.png
 	cp target/pictures/key.png docs/images/key.png

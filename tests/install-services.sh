@@ -31,6 +31,7 @@ have chromedriver || install chromium-driver
 have shellcheck || install shellcheck
 { have nft && have ip; } || install nftables iproute2
 { have vde_switch && have wirefilter; } || install vde-switch vde-wirefilter
+"${CARGO:-cargo}" nextest --version >/dev/null 2>&1 || "${CARGO:-cargo}" install --locked cargo-nextest
 # A certified OpenID provider for the tests of signing in.
 packages="$(dirname "$0")/../target/npm"
 if [ ! -d "$packages/node_modules/oidc-provider" ]; then

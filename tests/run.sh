@@ -4,9 +4,23 @@
 set -u
 CARGO=${CARGO:-cargo}
 LIST=${TIMING_TESTS:-$(dirname "$0")/timing-tests.txt}
+CONFIG=$(dirname "$0")/nextest.toml
 MARKER='timing bound missed'
 dir=$(mktemp -d)
-trap 'rm -rf "$dir"' EXIT
+memory=
+trap 'rm -rf "$dir" "$memory"' EXIT
+
+# Most tests wait for timers, so two of them can share a CPU.
+export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$(($(getconf _NPROCESSORS_ONLN) * 2))}"
+
+# A sync to a busy disk can take longer than an election timeout, so the tests keep their files in memory if possible.
+if [ -z "${TMPDIR:-}" ] && [ "$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { free = $4 } END { print free + 0 }')" -ge 4194304 ] &&
+	! grep -q ' /dev/shm .*noexec' /proc/mounts; then
+	memory=$(mktemp -d /dev/shm/tests.XXXXXX)
+	# PostgreSQL runs as another user.
+	chmod 1777 "$memory"
+	export TMPDIR="$memory"
+fi
 
 fail() {
 	echo "FAILED: $*" >&2
@@ -15,7 +29,7 @@ fail() {
 
 # Runs the tests with these arguments, copies the output to $dir/log, and returns cargo's exit code.
 run_tests() {
-	{ $CARGO test --workspace --no-fail-fast "$@" 2>&1; echo $? >"$dir/status"; } | tee "$dir/log"
+	{ $CARGO nextest run --workspace --config-file "$CONFIG" --color never "$@" 2>&1; echo $? >"$dir/status"; } | tee "$dir/log"
 	return "$(cat "$dir/status")"
 }
 
@@ -23,12 +37,18 @@ run_tests() {
 timing_failures() {
 	awk -v marker="$MARKER" '
 		function finish() { if (name != "" && panics > 0 && panics == marked) print name; name = ""; panics = marked = 0 }
-		/^---- .* stdout ----$/ { finish(); if (NF == 4) name = $2; next }
-		/^failures:$/ { finish() }
+		/^ *Summary \[/ { exit }
+		/^ *[A-Z][A-Z0-9 +-]* \[[ >]*[0-9.]+s\] / { finish(); if ($1 == "FAIL") name = $NF; next }
+		{ sub(/^ +/, "") }
 		after_panic && index($0, marker) == 1 { marked++ }
 		{ after_panic = 0 }
 		/^thread .* panicked at / { panics++; after_panic = 1 }
 		END { finish() }' "$dir/log"
+}
+
+# Prints how many tests ran and how many passed. Prints nothing if the run was incomplete.
+summary() {
+	sed -n 's/^ *Summary \[.*\] \([0-9]*\) tests\{0,1\} run: \([0-9]*\) passed.*/\1 \2/p' "$dir/log"
 }
 
 grep -v -e '^#' -e '^$' "$LIST" >"$dir/entries"
@@ -42,12 +62,8 @@ done <"$dir/entries" >"$dir/listed"
 
 run_tests && exit 0
 
-# A test binary that crashes or does not compile prints no summary, so its failure would be missing from the counts below.
-targets=$(grep -cE '^error: (doc)?test failed' "$dir/log")
-summaries=$(grep -c '^test result: FAILED\.' "$dir/log")
-[ "$summaries" -gt 0 ] && [ "$summaries" -eq "$targets" ] || fail "a test binary crashed or did not compile; nothing was rerun"
-
-failed=$(sed -n 's/^test result: FAILED\..* \([0-9]*\) failed;.*/\1/p' "$dir/log" | awk '{ total += $1 } END { print total + 0 }')
+failed=$(summary | awk '{ total += $1 - $2 } END { print total + 0 }')
+[ "$failed" -gt 0 ] || fail "the test run did not finish; nothing was rerun"
 names=$(timing_failures | grep -xF -f "$dir/listed")
 eligible=$(printf '%s' "$names" | grep -c .)
 [ "$eligible" -eq "$failed" ] ||
@@ -56,8 +72,8 @@ eligible=$(printf '%s' "$names" | grep -c .)
 # shellcheck disable=SC2086 # one word for each name
 printf '\n######## RERUN: %s missed a timing bound and will run once more, alone ########\n' $names >&2
 # shellcheck disable=SC2086
-run_tests --tests -- --exact --test-threads 1 $names || fail "the rerun failed too:" $names
-passed=$(sed -n 's/^test result: ok\. \([0-9]*\) passed;.*/\1/p' "$dir/log" | awk '{ total += $1 } END { print total + 0 }')
+run_tests --test-threads 1 -- --exact $names || fail "the rerun failed too:" $names
+passed=$(summary | awk '{ total += $2 } END { print total + 0 }')
 [ "$passed" -ge "$failed" ] || fail "the rerun ran only $passed of $failed tests"
 # shellcheck disable=SC2086
 printf '######## RERUN: %s passed only on its second attempt ########\n' $names | tee -a "${RERUN_LOG:-/dev/null}" >&2

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [sdk, agents, frameworks, clouds, admin-client, clippy-sabotage]
+        suite: [sdk, agents, frameworks, clouds, admin-client, clippy-sabotage, doc-tests]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -15,7 +15,7 @@ exit "$(cat "status$n")"
 "#;
 const LIST: &str = "# A comment.\na::timed Compares durations.\n";
 const TIMING: &str = "timing bound missed: took 3 s";
-const PASSED: &str = "test result: ok. 1 passed; 0 failed; 0 ignored\n";
+const PASSED: &str = "     Summary [   1.000s] 1 test run: 1 passed, 0 skipped\n";
 
 struct Outcome {
     passed: bool,
@@ -52,19 +52,25 @@ fn run(script: &str, list: &str, runs: &[(&str, u8)]) -> Outcome {
     }
 }
 
-/// Returns cargo's output for one test binary whose tests failed with these panic messages.
-fn failures(tests: &[(&str, &[&str])]) -> String {
-    let mut text = "failures:\n\n".to_owned();
-    for (name, panics) in tests {
-        text += &format!("---- {name} stdout ----\n");
+/// Returns nextest's output for a run in which these tests ended with this status and these panic messages.
+fn run_output(tests: &[(&str, &str, &[&str])]) -> String {
+    let heading = |status: &str, name: &str| format!("{status:>12} [   3.036s] (  83/2200) a::it {name}\n");
+    let mut text = heading("PASS", "a::good");
+    for (status, name, panics) in tests {
+        text += &heading(status, name);
+        text += "  stderr ───\n";
         for message in *panics {
-            text += &format!("\nthread '{name}' (7) panicked at a.rs:1:1:\n{message}\n");
+            text += &format!("\n    thread '{name}' (7) panicked at a.rs:1:1:\n    {message}\n");
         }
     }
-    text + &format!(
-        "\nfailures:\n\ntest result: FAILED. 5 passed; {} failed; 0 ignored\n\nerror: test failed, to rerun pass `--lib`\n",
-        tests.len()
-    )
+    let failed = tests.len();
+    text += &format!("     Summary [   9.000s] {} tests run: 1 passed, {failed} failed, 0 skipped\n", failed + 1);
+    text.extend(tests.iter().map(|(status, name, _)| heading(status, name)));
+    text
+}
+
+fn failures(tests: &[(&str, &[&str])]) -> String {
+    run_output(&tests.iter().map(|&(name, panics)| ("FAIL", name, panics)).collect::<Vec<_>>())
 }
 
 #[test]
@@ -78,10 +84,10 @@ fn a_listed_test_that_misses_a_timing_bound_is_rerun_once_and_reported() {
     let missed = failures(&[("a::timed", &[TIMING])]);
     let outcome = run("tests/run.sh", LIST, &[(&missed, 101), (PASSED, 0)]);
     assert!(outcome.passed, "{}", outcome.stderr);
-    assert!(outcome.calls[1].ends_with("--exact --test-threads 1 a::timed"), "{:?}", outcome.calls);
+    assert!(outcome.calls[1].ends_with("--test-threads 1 -- --exact a::timed"), "{:?}", outcome.calls);
     assert!(outcome.stderr.contains("RERUN: a::timed") && outcome.rerun_log.contains("RERUN: a::timed"));
 
-    for second in [(missed.as_str(), 101), ("test result: ok. 0 passed; 0 failed; 0 ignored\n", 0)] {
+    for second in [(missed.as_str(), 101), ("     Summary [   0.001s] 0 tests run: 0 passed, 9 skipped\n", 0)] {
         let outcome = run("tests/run.sh", LIST, &[(&missed, 101), second, (PASSED, 0)]);
         assert!(!outcome.passed && outcome.calls.len() == 2, "{second:?}");
     }
@@ -97,8 +103,11 @@ fn no_other_test_failure_is_rerun() {
         failures(&[("a::timed", &[])]),
         failures(&[("a::other", &[TIMING])]),
         failures(&[("a::timed", &[TIMING]), ("a::other", &["limit exceeded"])]),
-        missed.clone() + &failures(&[("a::timed", &["limit exceeded"])]),
-        missed + "error: test failed, to rerun pass `--test it`\n  process didn't exit successfully (signal: 6)\n",
+        failures(&[("a::timed", &[TIMING]), ("a::timed", &["limit exceeded"])]),
+        run_output(&[("SIGABRT", "a::timed", &[TIMING])]),
+        run_output(&[("FAIL", "a::timed", &[TIMING]), ("TIMEOUT", "a::other", &[])]),
+        // The run was interrupted.
+        missed.replace("2 tests run", "2/9 tests run"),
         "error: could not compile `a`\n".to_owned(),
     ] {
         let outcome = run("tests/run.sh", LIST, &[(&output, 101), (PASSED, 0)]);
