@@ -74,7 +74,7 @@ async fn fencing_a_dead_node_immediately_releases_its_permits_and_share() {
     let fence = ["cluster", "fence", "3"];
     let alive = gateway(&cluster.nodes[0], &[&fence[..], &["--yes"]].concat()).await;
     assert_eq!(alive.status.code(), Some(6), "{}", said(&alive));
-    assert!(said(&alive).contains("Node 3 is still running. Stop it before you fence it."), "{}", said(&alive));
+    assert!(said(&alive).contains("Node 3 is still running. Fencing releases the capacity"), "{}", said(&alive));
     cluster.nodes[2].kill9().await.unwrap();
     dead.abort();
     cluster.leader().await.unwrap();

@@ -61,8 +61,7 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     let args = ["firewall", "set", "ticket", "enforce", "--pattern", "ACME-[0-9]{4,6}"];
     let refused = gateway(&cluster.nodes[1], &args).await;
     assert!(
-        refused.status.code() == Some(1)
-            && said(&refused).contains("Set `unreadable` (`--unreadable` in the CLI) to `pass` or `refuse`"),
+        refused.status.code() == Some(1) && said(&refused).contains("or to `refuse` to block them (CLI: --unreadable)"),
         "{}",
         said(&refused)
     );

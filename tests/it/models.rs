@@ -393,7 +393,7 @@ async fn a_key_command_runs_from_the_node_config_but_never_from_a_request() {
         let body = json!({ "set": set });
         let (code, answer) = app.client.admin(Method::PUT, "/models/other", Some(&body)).await.unwrap();
         assert!(
-            code == 400 && answer["error"]["message"].as_str().unwrap().contains("must be the key itself"),
+            code == 400 && answer["error"]["message"].as_str().unwrap().contains("Send the key itself"),
             "{answer}"
         );
     }

@@ -125,7 +125,8 @@ async fn prices_follow_a_catalog_and_a_tenfold_change_waits_for_an_admin() {
     assert_eq!(changes(&second), [("claude-haiku-5-5", "held"), ("claude-opus-5", "kept")]);
     let doctor = String::from_utf8(gateway(&app, &["doctor"]).await.stdout).unwrap();
     assert!(
-        doctor.contains("price_held") && doctor.contains(r#"\"claude-haiku-5-5\" changed to $1 input and $0.5 output"#),
+        doctor.contains("price_held")
+            && doctor.contains(r#"\"claude-haiku-5-5\" changed to $1.00 input and $0.50 output"#),
         "{doctor}"
     );
     let accepted = done(&app, &["price", "update", "--accept"]).await;

@@ -64,8 +64,8 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
     );
 
     for (words, problem) in [
-        (&["--team", "core"][..], "applies only to totals. Add `--by`"),
-        (&["--by", "session,team"], "A report by session cannot be combined"),
+        (&["--team", "core"][..], "works only for a report of grouped totals"),
+        (&["--by", "session,team"], "A report grouped by `session` cannot have"),
         (&["--by", "month", "--month", "2026"], "must be a month, e.g. 2026-12"),
         (&["--by", "month", "--team", "nobody"], "team"),
     ] {

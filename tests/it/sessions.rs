@@ -147,7 +147,7 @@ async fn a_client_can_set_session_limits_that_its_key_lacks() {
     asked.push(("x-tokligence-session-budget-usd", "500".to_owned()));
     assert_eq!(begin(&client, sized("m", "x", 400), &asked).await.unwrap().status, 200);
     assert_eq!(ask(&client, "run", 400).await.status, 402, "also where a later request does not say so again");
-    for (options, says) in [(&[][..], "specify an additional budget"), (&["--tokens", "500"], "")] {
+    for (options, says) in [(&[][..], "To resume it, add to its budget"), (&["--tokens", "500"], "")] {
         let extended = gateway(&app, &[&["session", "extend", "run"], options].concat()).await;
         let said = String::from_utf8_lossy(&extended.stderr).into_owned();
         assert!(said.contains(says) && extended.status.success() == says.is_empty(), "{options:?}: {said}");
@@ -157,7 +157,7 @@ async fn a_client_can_set_session_limits_that_its_key_lacks() {
 
     let unlimited = gateway(&app, &["session", "extend", "other", "--budget-usd", "5"]).await;
     assert!(
-        String::from_utf8_lossy(&unlimited.stderr).contains("this session does not have that limit"),
+        String::from_utf8_lossy(&unlimited.stderr).contains("this session was started without such a limit"),
         "{unlimited:?}"
     );
     assert_eq!(done(&app, &["session", "stop", "other"]).await["state"], "stopped");

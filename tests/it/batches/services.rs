@@ -66,7 +66,7 @@ async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_
         let why = ["why", answers[120]["response"]["request_id"].as_str().unwrap()];
         until(async || gateway(&app, &why).await.status.success()).await;
         let told = said(&gateway(&app, &[&why[..], &["--output", "table"]].concat()).await);
-        assert!(told.contains("The batch API of target \"m\" responded") && told.contains("$5000 input"), "{told}");
+        assert!(told.contains("The batch API of target \"m\" responded") && told.contains("$5,000.00 input"), "{told}");
         let preview = async || {
             done(&app, &["preview", "pool set m --concurrent 2"]).await["all"]["happened"]["cost_nano_usd"].clone()
         };

@@ -243,7 +243,7 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
     ] {
         let ran = gateway(&app.gateway, args).await;
         assert!(
-            ran.status.code() == Some(1) && said(&ran).contains("the machine's credentials cannot be sent to it"),
+            ran.status.code() == Some(1) && said(&ran).contains("will not send the machine's cloud credentials"),
             "{}",
             said(&ran)
         );

@@ -21,7 +21,7 @@ async fn model_generated_values_are_preserved_only_for_a_coding_agent() {
 
     done(&app.gateway, &["firewall", "coding-agent", "--key", "agent", "--off"]).await;
     assert!(super::said(&agent.chat(&body).await.unwrap()).contains("valid('<EMAIL_"));
-    for (args, words) in [(&["--key", "agent", "--off"][..], "is not marked as a coding agent"), (&[], "--key NAME")] {
+    for (args, words) in [(&["--key", "agent", "--off"][..], "Cannot remove the coding agent"), (&[], "--key NAME")] {
         let ran = gateway(&app.gateway, &[&["firewall", "coding-agent"], args].concat()).await;
         assert!(!ran.status.success() && said(&ran).contains(words), "{}", said(&ran));
     }

@@ -83,9 +83,9 @@ pub(crate) enum AdminError {
     Unavailable(String),
     /// This node does not know yet which entries in its log are committed.
     #[error(
-        "This node has not reached a majority of the cluster since it started, so it does not have the current \
-         cluster state. Send the request to another node, or run `gateway cluster recover` to inspect the data on \
-         this node's disk."
+        "This node has not been able to contact a majority of the nodes since it started, so it does not have the \
+         current cluster state. Send the request to another node, or run `gateway cluster recover` to inspect the data \
+         on this node's disk."
     )]
     NothingKnown,
     /// The change may or may not have been applied.
@@ -108,6 +108,15 @@ impl AdminError {
         let is_secret =
             name.len() > KEY_PREFIX_CHARS_MAX && ["tok_", "adm_", "sk-"].iter().any(|start| name.starts_with(start));
         Self::Unknown(not_found_message(kind, (!is_secret).then_some(name)))
+    }
+
+    /// Builds the error for a personal key that does not exist or belongs to another user.
+    pub(crate) fn own_key_not_found() -> Self {
+        Self::Unknown(
+            "You do not have an API key with this name or ID. To list your keys, call `GET /api/v1/me/keys` (CLI: \
+             `gateway me keys`)."
+                .to_owned(),
+        )
     }
 
     /// Returns a conversion of store errors that adds the name to a "not found" error.

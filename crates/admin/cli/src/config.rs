@@ -33,7 +33,8 @@ pub(super) enum ConfigCommand {
     #[command(after_help = "Examples:\n  \
                             gateway config diff cluster.toml")]
     Diff {
-        /// TOML file in the format of `gateway config export`. Use `-` to read from standard input.
+        /// Path to a TOML settings file, such as one created by `gateway config export`. Use `-` to read from standard
+        /// input.
         file: PathBuf,
     },
     /// Replace the cluster's settings with the contents of an exported configuration file. If any change fails, all
@@ -42,7 +43,8 @@ pub(super) enum ConfigCommand {
                             gateway config apply cluster.toml --dry-run\n  \
                             gateway config apply cluster.toml")]
     Apply {
-        /// TOML file in the format of `gateway config export`. Use `-` to read from standard input.
+        /// Path to a TOML settings file, such as one created by `gateway config export`. Use `-` to read from standard
+        /// input.
         file: PathBuf,
         /// Show what would change without applying it.
         #[arg(long)]

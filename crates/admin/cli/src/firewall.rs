@@ -158,8 +158,8 @@ impl FirewallCommand {
             FirewallCommand::CodingAgent { scope, off } => {
                 let unnamed = || {
                     Failure::Usage(
-                        "Specify which requests come from coding agents with `--key NAME`, `--team NAME` or \
-                         `--model NAME`."
+                        "Specify the API key, team or model to mark as a coding agent, with `--key NAME`, `--team \
+                         NAME` or `--model NAME`."
                             .to_owned(),
                     )
                 };

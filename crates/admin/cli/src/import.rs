@@ -116,9 +116,11 @@ impl LitellmArgs {
         }
         match (self.follow, database) {
             (true, Some(url)) => sync_spend(context, &self.file, (&url, self.salt_key)).await,
-            (true, None) => {
-                Err(Failure::Usage("`--follow` requires LiteLLM's database. Add `--database URL`.".to_owned()))
-            }
+            (true, None) => Err(Failure::Usage(
+                "`--follow` keeps syncing spend from LiteLLM's database, so it needs the database's \
+                     URL. Add `--database URL`."
+                    .to_owned(),
+            )),
             (false, _) => Ok(()),
         }
     }

@@ -241,8 +241,8 @@ async fn enable(
         _ if !is_requested => Ok(Patch::Keep),
         Some(accepted) if accepted == version => Ok(Patch::Set(true)),
         Some(accepted) => Err(Failure::Refused(format!(
-            "The current version of the terms is {version}, not {accepted}. Run `gateway marketplace status` to read \
-             them."
+            "The current version of the marketplace terms is {version}, not {accepted}. Read them with `gateway \
+             marketplace status`, then pass `--accept-terms {version}`."
         ))),
         None => prompt_consent(text, version).map(Patch::Set),
     };

@@ -98,11 +98,11 @@ impl MeArgs {
             }
             Some(MeCommand::RotateKey { key }) => {
                 let request = me::ROTATE_KEY.with_body(&RotateKeyRequest::default()).at(key);
-                context.output.show(&client.call(request).await.map_err(suggest_own_keys)?, render_created)
+                context.output.show(&client.call(request).await?, render_created)
             }
             Some(MeCommand::RevokeKey { key }) => {
                 context.confirm(&format!("This permanently revokes API key \"{key}\""), &key)?;
-                let revoked = client.call(me::REVOKE_KEY.request().at(key)).await.map_err(suggest_own_keys)?;
+                let revoked = client.call(me::REVOKE_KEY.request().at(key)).await?;
                 context.output.show(&revoked, |revoked| render_fields(revoked.json()))
             }
             Some(MeCommand::Team { team }) => {
@@ -110,16 +110,6 @@ impl MeArgs {
                 context.output.show(&choice, |choice| render_fields(choice.json()))
             }
         }
-    }
-}
-
-/// Replaces the hint for an unknown key, because members cannot run `gateway key list`.
-fn suggest_own_keys(failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused(why) => {
-            Failure::Refused(why.replace("`gateway key list` to see all", "`gateway me keys` to see your"))
-        }
-        other => other,
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn summary(price: &ModelPrice) -> String {
         _ if price.free => "free".to_owned(),
         [0, 0] => display::extra_prices(price),
         amounts => {
-            let [input, output] = amounts.map(display::money_per_million);
+            let [input, output] = amounts.map(base::format::price_per_million);
             format!("{input} input, {output} output per million tokens")
         }
     }

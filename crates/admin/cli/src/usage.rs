@@ -238,7 +238,10 @@ async fn export(
         let by = (!by.is_empty()).then(|| by.join(","));
         usage_summary::GET.with_query(&UsageSummaryQuery { period, by, format, filter: filters.into_filter() }).into()
     } else if let Some(name) = filters.first_name() {
-        return Err(Failure::Usage(format!("`--{name}` applies only to totals. Add `--by`, e.g. `--by month`.")));
+        return Err(Failure::Usage(format!(
+            "`--{name}` works only for a report of grouped totals, not for an export of \
+             individual requests. Add `--by`, e.g. `--by month`."
+        )));
     } else {
         usage::LIST.with_query(&ListUsageQuery { period, format, ..ListUsageQuery::default() }).into()
     };

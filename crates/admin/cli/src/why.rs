@@ -8,9 +8,8 @@ use admin_api::Patch;
 use admin_api::diagnostics::explanations::{
     self, AttemptAmounts, AttemptExplanation, ExplainRequestQuery, LimitShare, RequestExplanation,
 };
-use base::format::{attempt_outcome, count, money, plural};
+use base::format::{attempt_outcome, count, money, plural, price_per_million};
 use clap::Args;
-use store::identity::Dollars;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
@@ -116,11 +115,10 @@ fn render_attempts(attempts: &[AttemptExplanation]) -> String {
         Some(amounts) if amounts.cost_nano_usd == 0 => plural(amounts.quota_tokens, "token"),
         Some(amounts) => format!("{}, {}", plural(amounts.quota_tokens, "token"), money(amounts.cost_nano_usd)),
     };
-    let per_million = |per_1k: u64| Dollars(per_1k.saturating_mul(1_000));
     let row = |attempt: &AttemptExplanation| {
         let price = attempt.price.as_ref().map(|price| {
-            let [input, output] = [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k].map(per_million);
-            format!("${input} input, ${output} output")
+            let [input, output] = [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k].map(price_per_million);
+            format!("{input} input, {output} output")
         });
         let status = attempt.status.filter(|status| *status > 0).map(|status| status.to_string());
         [

@@ -480,7 +480,10 @@ impl RuleSet {
                     if words.is_empty()
                         || words.iter().any(|word| word.trim().is_empty() || word.len() > DEFAULT_MATCH_BYTES)
                     {
-                        return bad(format!("each word must be 1 to {DEFAULT_MATCH_BYTES} bytes long"));
+                        return bad(format!(
+                            "`words` must list at least one word, and each word must be 1 to \
+                             {DEFAULT_MATCH_BYTES} bytes long"
+                        ));
                     }
                     if words_in_all > WORDS_MAX {
                         return bad(format!("all word lists combined can contain at most {WORDS_MAX} words"));

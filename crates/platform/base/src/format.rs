@@ -29,6 +29,24 @@ pub fn money(nano_usd: u64) -> String {
     format!("$0.{:0decimals$}", (nano_usd + unit / 2) / unit, decimals = 9 - dropped_digits as usize)
 }
 
+/// Formats a unit price in nano-USD as `$2.50` or `$0.075`. Fractions of a cent are kept, because a rounded unit price
+/// would be wrong.
+pub fn unit_price(nano_usd: u64) -> String {
+    exact_dollars(nano_usd, 9)
+}
+
+/// Formats nano-USD per thousand tokens as a [`unit_price`] per million tokens.
+pub fn price_per_million(nano_usd_per_1k: u64) -> String {
+    exact_dollars(nano_usd_per_1k, 6)
+}
+
+/// Formats a fixed-point amount that has `decimals` decimal places, showing at least two of them.
+fn exact_dollars(amount: u64, decimals: u32) -> String {
+    let dollar = 10_u64.pow(decimals);
+    let fraction = format!("{:0width$}", amount % dollar, width = decimals as usize);
+    format!("${}.{:0<2}", count(amount / dollar), fraction.trim_end_matches('0'))
+}
+
 /// Formats nano-USD that can be negative, such as a refund: `-$12.50`.
 pub fn signed_money(nano_usd: i64) -> String {
     format!("{}{}", if nano_usd < 0 { "-" } else { "" }, money(nano_usd.unsigned_abs()))

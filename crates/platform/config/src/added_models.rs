@@ -137,8 +137,9 @@ impl Config {
                 return Err((field(key), problem));
             }
             if target.uses_identity() && !self.trusts(&target) {
-                let problem = "is not an endpoint of this cloud, so the machine's credentials cannot be sent to it; omit it, or \
-                     first use it with the same `auth` for a model in the configuration file";
+                let problem = "is not an endpoint of this cloud, so the gateway will not send the machine's cloud \
+                     credentials to it; omit the setting, or allow the URL by using it with the same `auth` for a \
+                     model in the configuration file";
                 return Err((field("base_url"), problem.to_owned()));
             }
         }

@@ -106,7 +106,9 @@ pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &RuleSubjects) 
     if rule.set.is_empty() {
         wrong.push((
             "set".to_owned(),
-            "must contain at least one entry, e.g. `{ of = \"gpt-4\", max_rpm = 600 }`".to_owned(),
+            "must list at least one limit for the schedule to apply, e.g. an entry with `of` set to \"gpt-4\" and \
+             `max_rpm` set to 600"
+                .to_owned(),
         ));
     }
     if rule.set.len() > SETTINGS_MAX {

@@ -82,7 +82,8 @@ impl RequestedSession {
         if parent.is_some() && (name.is_none() || name == parent) {
             return Err(Error::invalid(
                 "X-Tokligence-Session-Parent",
-                "The X-Tokligence-Session-Parent header requires an X-Tokligence-Session header with a different name.",
+                "The X-Tokligence-Session-Parent header requires an X-Tokligence-Session header, and the two headers \
+                 must specify different sessions.",
             ));
         }
         let budget = header_text(headers, "x-tokligence-session-budget-usd")?;

@@ -114,7 +114,10 @@ impl Capacity {
         let (incarnation, ends) = self.node_lease(id)?;
         let answers = |(member, standing): &(Member, Option<MemberStatus>)| member.id == id && standing.is_some();
         if id == self.node.0 || self.leader.group().survey().await.iter().any(answers) {
-            return Err(conflict(format!("Node {id} is still running. Stop it before you fence it.")));
+            return Err(conflict(format!(
+                "Node {id} is still running. Fencing releases the capacity that a stopped node \
+                 had reserved, so stop the node first."
+            )));
         }
         let wait = ends.0.saturating_sub(self.leader.stamp().0);
         tokio::time::sleep(Duration::from_micros(wait)).await;

@@ -20,7 +20,7 @@ const PAGE_SIZE: u64 = 100;
 
 pub(super) async fn list(State(admin): State<Admin>, input: Input<ListBatchesQuery>) -> Outcome<BatchList> {
     let ListBatchesQuery { after } = input.query()?;
-    let unknown = || AdminError::invalid("after", "must be a batch ID");
+    let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|after| Batch::parse_id(&after).ok_or_else(unknown)).transpose()?;
     let store = BatchStore::new(admin.identity.clone());
     let page = Page { after, is_ascending: false, most: PAGE_SIZE };

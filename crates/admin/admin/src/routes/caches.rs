@@ -46,7 +46,7 @@ pub(super) async fn set(
     if !(1..=ttl_max_s).contains(&ttl_s) {
         let problem = format!(
             "The cache TTL must be between 1 and {ttl_max_s} seconds. To allow a longer TTL, raise \
-             `idempotency.ttl_hours`."
+             `idempotency.ttl_hours` in the gateway's configuration."
         );
         return Err(AdminError::invalid("ttl_s", problem));
     }
@@ -91,7 +91,7 @@ async fn lookup(admin: &Admin, scope: &str) -> Result<(Scope, String, Option<Ten
     let wrong = || {
         AdminError::invalid(
             "scope",
-            "Specify the API key or team that owns the response cache, as `key:NAME` or `team:NAME`.",
+            "Response caching can be set only for an API key or a team. Use `key:NAME` or `team:NAME`.",
         )
     };
     scope.contains(':').then_some(()).ok_or_else(wrong)?;

@@ -59,11 +59,21 @@ pub(super) async fn add(
     mut input: BodyInput<AddClusterMemberRequest>,
 ) -> Outcome<ClusterStatus> {
     let AddClusterMemberRequest { id, addr } = input.body().await?;
-    let id = id.filter(|&id| id > 0).ok_or_else(|| AdminError::invalid("id", "The node ID must be 1 or greater."))?;
+    let id = id.filter(|&id| id > 0).ok_or_else(|| {
+        AdminError::invalid(
+            "id",
+            "`id` must be the new node's ID, a whole \
+         number of 1 or greater.",
+        )
+    })?;
     let addr = addr.unwrap_or_default();
     let port = addr.rsplit_once(':').and_then(|(host, port)| (!host.is_empty()).then(|| port.parse::<u16>()));
     if !matches!(port, Some(Ok(_))) {
-        return Err(AdminError::invalid("addr", "The node address must have the form HOST:PORT, e.g. 10.0.0.1:7081."));
+        return Err(AdminError::invalid(
+            "addr",
+            "The new node's address (`addr`) must have the form HOST:PORT, e.g. \
+             10.0.0.1:7081.",
+        ));
     }
     apply_change(&admin, ClusterChange::Add { id, addr }).await
 }

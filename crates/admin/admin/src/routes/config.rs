@@ -87,7 +87,13 @@ pub(super) async fn apply(
     let mut all = AddedModels::default();
     for (name, table) in models {
         let Value::Object(mut table) = table else {
-            return Err(AdminError::invalid("models", format!("The settings of model \"{name}\" must be a table.")));
+            return Err(AdminError::invalid(
+                "models",
+                format!(
+                    "The settings of model \"{name}\" must be a JSON object \
+                 (a table in TOML)."
+                ),
+            ));
         };
         let over_file = table.remove(OVERRIDE_KEY).is_some_and(|over| over == true);
         all.models.insert(name, AddedModel { over_file, fields: table });
@@ -117,7 +123,8 @@ pub(super) async fn rollback(
     let to = to.ok_or_else(|| {
         AdminError::invalid(
             "to",
-            "Specify the version to roll back to. Run `gateway config history` to list the versions.",
+            "`to` is required. Set it to the configuration version to roll back to. Run `gateway config history` to \
+             list the versions.",
         )
     })?;
     let history: Vec<Change> = admin.settings.models.history().await;

@@ -41,8 +41,8 @@ pub(super) async fn notes(admin: &Admin, history: &PriceHistory, new: &StoredPri
     let next = history.next_after(&new.model, new.valid_from).map(rfc3339);
     let next = next.map(|at| {
         format!(
-            "This price applies only until the next price takes effect at {at}. To replace that price too, repeat the \
-             command with `--from {at}`."
+            "This price applies only until the next price takes effect at {at}. To replace that price too, set the \
+             price again with `from` set to {at} (CLI: --from)."
         )
     });
     let first_row = sql("SELECT at FROM (SELECT min(started_at) AS at FROM usage_entries) AS r \

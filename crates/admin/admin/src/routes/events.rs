@@ -22,7 +22,13 @@ pub(super) async fn state_at(
     PathName(at): PathName,
     _: Input,
 ) -> Outcome<PastClusterState> {
-    let problem = || AdminError::invalid("index", "Specify an event number or a time, e.g. 2026-11-23T10:00:00Z.");
+    let problem = || {
+        AdminError::invalid(
+            "index",
+            "The position in the event log must be an event number or a time, \
+         e.g. 42 or 2026-11-23T10:00:00Z.",
+        )
+    };
     let index = match at.parse() {
         Ok(index) => index,
         Err(_) => {

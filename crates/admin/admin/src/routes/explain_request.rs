@@ -76,7 +76,11 @@ async fn explain_for(admin: &Admin, viewer: Viewer, query: ExplainRequestQuery) 
     let at = relative_time::read_instant(admin, at.as_deref(), "at")?;
     let (history, nearby) = match id {
         Some(_) if key.is_some() || at.is_some() => {
-            return Err(AdminError::invalid("id", "Specify either a request ID, or a key and a time, but not both."));
+            return Err(AdminError::invalid(
+                "id",
+                "`id` cannot be combined with `key` or `at`. Look up a request either \
+                 by its ID, or by API key and time.",
+            ));
         }
         Some(id) => (find_by_id(admin, viewer, &id).await?, None),
         None => {
@@ -146,14 +150,20 @@ async fn find_near(
         (Some(_), Viewer::Caller(_)) => {
             return Err(AdminError::invalid(
                 "key",
-                "Only team leads and admins can look up requests by key. To look up your own requests, specify only \
-                 the time.",
+                "Only team leads and admins can look up requests by key. To look up your own requests, omit `key` and \
+                 specify a request ID (`id`) or a time (`at`).",
             ));
         }
         (Some(key), _) => {
             Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::with_name(&key))?.caller.key_id)
         }
-        (None, _) => return Err(AdminError::invalid("id", "Specify a request ID, or a key and a time.")),
+        (None, _) => {
+            return Err(AdminError::invalid(
+                "id",
+                "Specify which request to explain. Set `id` to a request ID, \
+             or set `key` to an API key name and optionally `at` to a time.",
+            ));
+        }
     };
     let found = RequestHistory::find_near(&admin.identity, at_us, |who| {
         viewer.can_view(who) && (key.is_none() || who.key == key)

@@ -122,8 +122,8 @@ pub(super) async fn settings(
             if is_agent {
                 rules.coding_agents.insert(scope);
             } else if !rules.coding_agents.remove(&scope) {
-                let problem = "This key or team is not marked as a coding agent. Run `gateway guardrail list` to see \
-                    which ones are.";
+                let problem = "Cannot remove the coding agent setting, because this key, team or model does not have \
+                     it. Run `gateway guardrail list` to see which ones are marked as coding agents.";
                 return Err(AdminError::invalid("no_coding_agent", problem));
             }
         }
@@ -143,8 +143,9 @@ pub(super) async fn undo(
     let version = expected_version(version, &input.head.headers)?;
     let by_root = who.clone();
     let edit = move |now: &BaseRules| {
-        let problem =
-            "The last guardrail change cannot be undone, because the previous settings are not stored.".to_owned();
+        let problem = "There is no guardrail change to undo, because no earlier version of the guardrail settings is \
+             stored."
+            .to_owned();
         let before = now.before.clone();
         let before = before.ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem })?;
         let holds = |name: &String| now.rules.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
@@ -191,7 +192,7 @@ fn base_rules(now: &BaseRules) -> Result<RuleSet, AdminError> {
 fn require_unreadable_policy(rules: RuleSet) -> Result<RuleSet, AdminError> {
     if rules.unreadable.is_none() && rules.rules.values().any(|rule| rule.strictest_mode() == Mode::Enforce) {
         let problem = "Before you enforce a guardrail, choose how to handle images, PDFs and other files that cannot \
-            be scanned. Set `unreadable` (`--unreadable` in the CLI) to `pass` or `refuse`.";
+             be scanned. Set `unreadable` to `pass` to allow them, or to `refuse` to block them (CLI: --unreadable).";
         return Err(AdminError::invalid("unreadable", problem));
     }
     Ok(rules)

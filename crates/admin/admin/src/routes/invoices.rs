@@ -40,7 +40,13 @@ pub(super) async fn compare(
         .zip(days.keys().next_back())
         .filter(|(first, last)| (**last - **first).get_days() <= DAYS_MAX);
     let (first, last) = span.ok_or_else(|| {
-        AdminError::invalid("lines", format!("The invoice must cover between 1 and {DAYS_MAX} days."))
+        AdminError::invalid(
+            "lines",
+            format!(
+                "`lines` must contain at least one invoice line, and the lines can span \
+             at most {DAYS_MAX} days."
+            ),
+        )
     })?;
     let providers = if providers.is_empty() { targets_on_host(&admin, host) } else { providers };
     let billed: BTreeSet<String> = days.values().flatten().map(|line| parse_item_name(&line.item).0).collect();

@@ -190,7 +190,7 @@ pub(super) async fn list(
 ) -> Outcome<KeyList> {
     let ListKeysQuery { revoked, after, find, used } = input.query()?;
     let part = find.unwrap_or_default();
-    let unknown = || AdminError::invalid("after", "must be an API key ID");
+    let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|text| parse_id(&text).ok_or_else(unknown)).transpose()?;
     let keys = admin.identity.list_keys(revoked, ListPage { after, part, team: who.team()?, user: None }).await?;
     let fullest = |key: &Key| {

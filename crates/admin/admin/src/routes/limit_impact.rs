@@ -132,7 +132,8 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
     let limit = limit.ok_or_else(|| {
         AdminError::invalid(
             "limit",
-            "Specify which limits to analyze, as a model name, `key:NAME`, `user:NAME` or `team:NAME`.",
+            "`limit` is required. Set it to the model, API key, user or team whose limits you want to analyze, e.g. \
+             `gpt-5`, `key:NAME`, `user:NAME` or `team:NAME`.",
         )
     })?;
     let subject = if ["key:", "user:", "team:"].iter().any(|kind| limit.starts_with(kind)) {
@@ -144,7 +145,7 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
             "pool:{}",
             found
                 .ok_or_else(|| AdminError::Unknown(format!(
-                    "{} Specify a model name, `key:NAME`, `user:NAME` or `team:NAME`.",
+                    "{} To analyze the limits of an API key, user or team, use `key:NAME`, `user:NAME` or `team:NAME`.",
                     unknown()
                 )))?
                 .label

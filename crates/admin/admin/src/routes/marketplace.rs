@@ -77,7 +77,10 @@ pub(super) async fn agree(
     if agrees && terms.as_deref() != Some(TERMS_VERSION) {
         return Err(AdminError::invalid(
             "terms",
-            format!("You must accept the current version of the marketplace terms, which is {TERMS_VERSION}."),
+            format!(
+                "You must accept version {TERMS_VERSION} of the marketplace terms. Read them with `gateway \
+                 marketplace status`, then set `terms` to \"{TERMS_VERSION}\" (CLI: --accept-terms)."
+            ),
         ));
     }
     if buying == Some(true) && admin.app.marketplace.is_max_price_unset() {

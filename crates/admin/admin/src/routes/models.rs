@@ -191,8 +191,8 @@ async fn test_target(admin: &Admin, target: &routing::Target, model: &str) -> Ta
 pub(super) fn test_failure(target: &str, cause: &str) -> String {
     let cause = crate::format::ensure_period(cause);
     format!(
-        "The test request to target \"{target}\" failed: {cause} No changes were saved. To skip the test, use \
-         `--untested`."
+        "The test request to target \"{target}\" failed: {cause} No changes were saved. To save without testing, set \
+         `untested` to true (CLI: --untested)."
     )
 }
 

@@ -14,7 +14,9 @@ use admin_api::access::me::{ChooseTeamRequest, CreatePersonalKeyRequest, Persona
 use axum::extract::State;
 use http::StatusCode;
 use ledger::model::{Priority, ScopeKind};
-use store::identity::{Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role};
+use store::identity::{
+    Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role, StoreError,
+};
 
 pub(super) fn user_id(who: &AdminPrincipal) -> Result<[u8; 16], AdminError> {
     who.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
@@ -105,7 +107,8 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
     if !covers_models(allowed, &new.models) {
         let models = allowed.iter().collect::<Vec<_>>().join(", ");
         return Err(AdminError::Forbidden(format!(
-            "The key you are using is limited to {models}. Choose from these models."
+            "The API key that you are using can only access {models}, so the new key must be limited to these models \
+             too."
         )));
     }
     new.user = credential.caller.user;
@@ -128,13 +131,21 @@ async fn activate(admin: &Admin, who: &AdminPrincipal, key: &Key, team: &Owner) 
     usage_carryover::carry_over(admin, who, key).await
 }
 
+/// Reports a missing key like another user's key, so that the error does not reveal which keys exist.
+fn lookup_error(error: StoreError) -> AdminError {
+    match error {
+        StoreError::NotFound(_) => AdminError::own_key_not_found(),
+        other => other.into(),
+    }
+}
+
 pub(super) async fn rotate(
     State(admin): State<Admin>,
     who: AdminPrincipal,
     PathName(reference): PathName,
     input: BodyInput<RotateKeyRequest>,
 ) -> Outcome<KeyWithSecret> {
-    let key = keys::find(&admin, &reference).await?;
+    let key = admin.identity.key(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
     let default_priority = Priority(admin.default_priority);
     who.authorize(Action::RotateOwnKey(&key, default_priority))?;
     let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), input).await?;
@@ -157,7 +168,7 @@ pub(super) async fn revoke(
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<KeyRevocation> {
-    let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&reference)?).await?;
+    let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
     who.authorize(Action::RevokeOwnKey(&key))?;
     keys::revoke_everywhere(&admin, who, key.caller.key_id, key.caller.expires_at, &hashes).await
 }

@@ -122,7 +122,7 @@ async fn list_page(
     query: ListOwnersQuery,
 ) -> Result<OwnerPage, AdminError> {
     let ListOwnersQuery { after, find, used } = query;
-    let unknown = || AdminError::invalid("after", "must be an ID from the previous page");
+    let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|after| parse_id(&after).ok_or_else(unknown)).transpose()?;
     let part = find.unwrap_or_default();
     let page = admin.identity.owners(kind, ListPage { after, part, team: who.team()?, user: None }).await?;

@@ -38,7 +38,7 @@ pub(super) async fn set(
     let chars = pool.chars().count();
     if chars > NAME_CHARS_MAX || pool.chars().any(char::is_control) || pool.matches('*').count() > 1 {
         let problem = format!(
-            "The model must be a name or a pattern with one `*`, and can have at most {NAME_CHARS_MAX} characters."
+            "The model name can contain at most one `*` wildcard and at most {NAME_CHARS_MAX} printable characters."
         );
         return Err(AdminError::invalid("model", problem));
     }
@@ -64,7 +64,7 @@ pub(super) async fn remove(
 pub(super) fn parse_change(limits: ModelLimitValues, keep: bool) -> Result<PoolChange, AdminError> {
     let change = PoolChange::parse(limits)?;
     if change == PoolChange::default() {
-        return Err(AdminError::invalid("body", "Specify at least one limit to change."));
+        return Err(AdminError::invalid("body", "Specify at least one limit to change, e.g. `rpm` (CLI: --rpm)."));
     }
     change.check()?;
     Ok(PoolChange { keep: keep.then_some(true), ..change })

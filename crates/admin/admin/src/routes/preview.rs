@@ -39,7 +39,8 @@ pub(super) async fn preview(
         return Err(AdminError::invalid(
             "changes",
             format!(
-                "A preview needs between 1 and {CHANGES_MAX} changes, each with a `method`, a `path` and a `body`."
+                "`changes` must list 1 to {CHANGES_MAX} admin API requests to preview, each with a `method`, a `path` \
+                 and a `body`."
             ),
         ));
     }

@@ -91,8 +91,8 @@ async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<PriceC
 fn approval_notice(change: &PriceChange) -> String {
     let describe = |price: Option<&ModelPrice>| {
         let nano_per_1k = price.map_or([0; 2], |price| [price.input_nano_usd_per_1k, price.output_nano_usd_per_1k]);
-        let [input, output] = nano_per_1k.map(|nano| nano as f64 / 1e6);
-        format!("${input} input and ${output} output")
+        let [input, output] = nano_per_1k.map(base::format::price_per_million);
+        format!("{input} input and {output} output")
     };
     format!(
         "The catalog price of model \"{}\" changed to {} per million tokens (currently {}), and the change needs your \

@@ -112,7 +112,8 @@ impl AdminPrincipal {
             Action::ReissueKey(key, default_priority) => {
                 let acts_as_user = key.caller.scopes.allows(RouteGroup::Own);
                 let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
-                let message = "This key has models, a priority, a scope or a user that you cannot grant. Ask an admin to rotate or reassign it.";
+                let message = "This key has access that you are not allowed to grant (its models, priority, scopes or \
+                     user). Ask an admin to rotate or reassign it.";
                 require(!is_lead || is_within_team, message)
             }
             Action::OverrideSchedule => {
@@ -206,11 +207,7 @@ impl AdminPrincipal {
             !opens_admin_routes && key.caller.team == own.caller.team
         };
         let is_own = key.caller.user == own.caller.user && !key.is_sign_in() && is_reachable;
-        is_own.then_some(()).ok_or_else(|| {
-            AdminError::Unknown(
-                "You do not have an API key with this name or ID. Run `gateway me keys` to see your keys.".to_owned(),
-            )
-        })
+        is_own.then_some(()).ok_or_else(AdminError::own_key_not_found)
     }
 
     /// Returns the stored key of the caller's credential.

@@ -29,7 +29,11 @@ pub(super) async fn grant(
     let IncreaseQuotaRequest { quota, amount, until, on_top } = input.body().await?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
     let amount = amount.ok_or_else(|| {
-        AdminError::invalid("amount", "Specify how much to add to the quota, or 0 to end a temporary increase.")
+        AdminError::invalid(
+            "amount",
+            "`amount` is required. Set it to the amount to add to the budget or quota, or to \
+             0 to cancel an existing increase.",
+        )
     })?;
     let quota = match quota {
         Some(quota) => parse_quota("quota", &quota)?,
@@ -42,12 +46,13 @@ pub(super) async fn grant(
         None => {
             return Err(AdminError::invalid(
                 "until",
-                "Specify when the increase expires, e.g. monday, 2026-12-28 or 2026-12-28T12:00.",
+                "Specify when the increase expires in `until` (CLI: --until), e.g. monday, 2026-12-28 or \
+                 2026-12-28T12:00.",
             ));
         }
     };
     if amount > 0 && !(now..now + DURATION_US_MAX).contains(&ends_at) {
-        return Err(AdminError::invalid("until", "The increase must expire in the future, and within one year."));
+        return Err(AdminError::invalid("until", "`until` must be in the future, and at most one year from now."));
     }
     let before = if on_top { admin.identity.quota_increases(tenant.scope).await? } else { Vec::new() };
     let before = before.iter().find(|extra| extra.quota == quota && extra.raised_to == tenant.limits.quota(quota));
@@ -78,13 +83,19 @@ fn sole_budget(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
         [one] => Ok(one),
         [] => Err(AdminError::invalid(
             "quota",
-            format!("\"{scope}\" has no budget to increase. Specify which quota to increase instead."),
+            format!(
+                "\"{scope}\" has no budget to increase. To increase a token or request quota instead, specify its \
+                 name in `quota` (CLI: --quota)."
+            ),
         )),
         _ => {
             let names = all.iter().map(|kind| quota_name(*kind)).collect::<Vec<_>>().join(", ");
             Err(AdminError::invalid(
                 "quota",
-                format!("\"{scope}\" has more than one budget. Specify which one to increase: {names}."),
+                format!(
+                    "\"{scope}\" has more than one budget. Set `quota` (CLI: --quota) to the budget to increase: \
+                     {names}."
+                ),
             ))
         }
     }

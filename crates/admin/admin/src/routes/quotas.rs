@@ -43,7 +43,7 @@ pub(super) struct Tenant {
 pub(super) async fn list(State(admin): State<Admin>, input: Input<ListQuotasQuery>) -> Outcome<QuotaList> {
     let ListQuotasQuery { after, near } = input.query()?;
     let after = after.map(|after| {
-        let unknown = || AdminError::invalid("after", "must be a scope from the previous page");
+        let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
         let (kind, id) = after.split_once(':').ok_or_else(unknown)?;
         Ok::<_, AdminError>(Scope {
             kind: parse_scope_kind(kind).ok_or_else(unknown)?,
@@ -129,7 +129,8 @@ pub(super) async fn set(
     if !limits.has_only_quotas() {
         return Err(AdminError::invalid(
             "body",
-            "This endpoint only sets quotas and budgets. To change other limits, update the key, user or team.",
+            "This endpoint sets only budgets and quotas, not rate limits or other settings. To change those, use \
+             `PATCH` on the API key, user or team, e.g. `PATCH /api/v1/admin/keys/NAME`.",
         ));
     }
     if !models.is_empty() {
@@ -223,8 +224,13 @@ pub(super) async fn adjust_once(
 /// Looks up the tenant that a scope refers to. If `changer` is given, also checks that this caller can change the
 /// tenant.
 pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrincipal>) -> Result<Tenant, AdminError> {
-    let unknown =
-        || AdminError::invalid("scope", "Specify an API key, user or team as `key:NAME`, `user:NAME` or `team:NAME`.");
+    let unknown = || {
+        AdminError::invalid(
+            "scope",
+            "The name must start with its type. Use `key:NAME` for an API key, `user:NAME` \
+             for a user or `team:NAME` for a team.",
+        )
+    };
     let (kind, name) = scope.split_once(':').ok_or_else(unknown)?;
     let kind = parse_scope_kind(kind).ok_or_else(unknown)?;
     let (id, name, limits, model_quotas, version, team) = match kind {

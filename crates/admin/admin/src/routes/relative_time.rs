@@ -101,7 +101,8 @@ pub(super) fn read_range(
         _ => {
             return Err(AdminError::invalid(
                 "from",
-                "A time range is required. Specify a start time (`--from`) or a duration (`--last`).",
+                "A time range is required. Set `from` to a start time (CLI: --from), or `last_s` to a duration in \
+                 seconds (CLI: --last).",
             ));
         }
     };

@@ -43,7 +43,11 @@ pub(super) async fn guarantee(
     let from = relative_time::read_future(&admin, from.as_deref(), "from", now_us)?;
     let until = relative_time::read_future(&admin, until.as_deref(), "until", from.unwrap_or(now_us))?;
     let percent = percent.ok_or_else(|| {
-        AdminError::invalid("percent", "Specify a percentage from 1 to 100, or 0 to cancel the reserved capacity.")
+        AdminError::invalid(
+            "percent",
+            "`percent` is required. Set it to the share of the model's capacity to reserve \
+             for the team (1 to 100), or to 0 to cancel the reservation.",
+        )
     })?;
     let pool = label(&admin, &model)?;
     admin.require_upgrade("capacity shares and bookings")?;
@@ -53,7 +57,13 @@ pub(super) async fn guarantee(
         (_, Some(until)) if until > from.unwrap_or(0).max(now_us) => {
             (from.unwrap_or(now_us) / QUARTER_HOUR_US, until.div_ceil(QUARTER_HOUR_US))
         }
-        _ => return Err(AdminError::invalid("until", "The booking must end in the future, and after it starts.")),
+        _ => {
+            return Err(AdminError::invalid(
+                "until",
+                "The booking's end time (`until`) must be in the future and later \
+             than its start time (`from`).",
+            ));
+        }
     };
     let team = self::team(&admin, &pool, &team).await?;
     let wanted = Guarantee { team, percent, from_quarter, until_quarter };

@@ -27,7 +27,7 @@ const DAY_US: u64 = 86_400_000_000;
 pub(super) async fn list(State(admin): State<Admin>, input: Input<ListSessionsQuery>) -> Outcome<SessionList> {
     let ListSessionsQuery { key, after } = input.query()?;
     let key = find_key(&admin, key).await?;
-    let unknown = || AdminError::invalid("after", "must be a session ID");
+    let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|after| parse_id(&after).map(scope).ok_or_else(unknown)).transpose()?;
     let page = admin.sessions.list(key, after, PAGE_SIZE);
     let next = if page.len() == PAGE_SIZE { page.last().map(|session| hex::encode(session.scope.id)) } else { None };
@@ -80,15 +80,16 @@ fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>
         if more.is_some() && session.quotas.iter().all(|quota| quota.kind != kind) {
             return Err(AdminError::invalid(
                 field,
-                "cannot be increased, because this session does not have that limit",
+                "cannot be increased, because this session was started without such a limit. You can only increase a \
+                 limit that the session already has",
             ));
         }
     }
     if session.spent && tokens.or(cost).is_none() {
         return Err(AdminError::invalid(
             "budget_nano_usd",
-            "This session has exhausted its budget. To resume it, specify an additional budget (`budget_nano_usd`) or \
-             more `tokens`.",
+            "This session has exhausted its budget. To resume it, add to its budget with `budget_nano_usd` (CLI: \
+             --budget-usd), or add to its token limit with `tokens` (CLI: --tokens).",
         ));
     }
     Ok(())
@@ -117,7 +118,10 @@ async fn find(admin: &Admin, name: &str, SessionQuery { key }: SessionQuery) -> 
         [scope] => Ok(scope),
         _ => Err(AdminError::invalid(
             "key",
-            format!("More than one API key has a session named \"{name}\". Specify the key with `--key`."),
+            format!(
+                "More than one API key has a session named \"{name}\". Set the `key` query parameter to the API \
+                 key's name (CLI: --key)."
+            ),
         )),
     }
 }

@@ -425,7 +425,7 @@ fn a_failed_model_test_has_no_doubled_punctuation() {
     let message = super::models::test_failure("east", "status 404; is the URL right?");
     assert_eq!(
         message,
-        "The test request to target \"east\" failed: status 404; is the URL right? No changes were saved. To skip the \
-         test, use `--untested`."
+        "The test request to target \"east\" failed: status 404; is the URL right? No changes were saved. To save \
+         without testing, set `untested` to true (CLI: --untested)."
     );
 }

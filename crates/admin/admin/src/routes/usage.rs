@@ -49,14 +49,15 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListUsageQuery
     if latest || key.is_some() || model.is_some() {
         return Err(AdminError::invalid(
             "latest",
-            "The `key` and `model` filters require `latest=true`, which cannot be combined with `format`.",
+            "To filter by `key` or `model`, add `latest=true`, which lists the most recent requests. `latest` cannot \
+             be combined with `format`.",
         ));
     }
     if let Some(format) = format {
         if limit.is_some() || after.is_some() {
             return Err(AdminError::invalid(
                 "format",
-                "cannot be combined with `limit` or `after`, because an export includes all records",
+                "cannot be combined with `limit` or `after`, because `format` exports all records without pagination",
             ));
         }
         query.limit = PAGE_MAX;
@@ -93,8 +94,12 @@ async fn latest_rows(admin: &Admin, mut query: LatestQuery, after: Option<String
 }
 
 async fn find_cursor(database: &Database, id: &str) -> Result<UsageCursor, StoreError> {
-    let unknown =
-        || StoreError::Invalid { field: "after", problem: "`after` must be the ID of a usage record.".to_owned() };
+    let unknown = || StoreError::Invalid {
+        field: "after",
+        problem: "`after` must be the `next` value from the previous page of \
+             results."
+            .to_owned(),
+    };
     usage_cursor(database, id).await?.ok_or_else(unknown)
 }
 

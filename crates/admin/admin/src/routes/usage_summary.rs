@@ -46,7 +46,8 @@ pub(super) async fn summarize(
     if by.contains(&GroupBy::Session) {
         return Err(AdminError::invalid(
             "by",
-            "A report by session cannot be combined with other groupings or with filters.",
+            "A report grouped by `session` cannot have other groupings or filters, or use the `xlsx` format. Set `by` \
+             to `session` only, and remove any filters.",
         ));
     }
     if (1..by.len()).any(|index| by[..index].contains(&by[index])) {

@@ -79,7 +79,8 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
             return Err(conflict(
                 "Model",
                 &name,
-                "is defined in a configuration file. Edit the file, or use `--over-file` to override it",
+                "is defined in a configuration file. Edit the file, or override the file by setting `over_file` to \
+                 true (CLI: --over-file)",
             ));
         }
         if change.is_new == Some(true) && is_added {
@@ -146,7 +147,8 @@ pub(crate) fn set_alias(name: String, model: String, over_file: bool) -> Edit {
             return Err(conflict(
                 "Alias",
                 &name,
-                "is defined in a configuration file. Edit the file, or use `--over-file` to override it",
+                "is defined in a configuration file. Edit the file, or override the file by setting `over_file` to \
+                 true (CLI: --over-file)",
             ));
         }
         added.aliases.insert(name.clone(), AddedAlias { over_file: in_file, model: model.clone() });
@@ -223,8 +225,9 @@ fn check_api_keys(table: &Map<String, Value>) -> Result<(), AdminError> {
     if !Secret::is_local_source(key) {
         return Ok(());
     }
-    let problem = "The provider API key must be the key itself, or `secret:NAME` for an entry in the `[secrets]` \
-        section of the configuration file. You cannot refer to a file or an environment variable here.";
+    let problem = "A provider API key that is set through the admin API cannot refer to a file or an environment \
+         variable. Send the key itself, or `secret:NAME` for an entry in the `[secrets]` section of the configuration \
+         file.";
     Err(AdminError::invalid("api_key", problem))
 }
 

@@ -171,8 +171,8 @@ impl TargetKeys {
             }
             KeyCheckResult::Unanswered(why) => {
                 let problem = format!(
-                    "The API key for target \"{target}\" could not be tested: {} No changes were saved. To skip the \
-                     test, use `--untested`.",
+                    "The API key for target \"{target}\" could not be tested: {} No changes were saved. To save \
+                     without testing, set `untested` to true (CLI: --untested).",
                     crate::format::ensure_period(&why)
                 );
                 return Err(AdminError::invalid("key", problem));

@@ -2,6 +2,7 @@
 
 use crate::output::{table, text_cell};
 use admin_api::spend::prices::ModelPrice;
+use base::format::{price_per_million, unit_price};
 use gateway_config::prices::{OPTIONAL_PRICES, PriceUnit};
 
 /// Formats a table of prices, followed by a row for each model without a price.
@@ -34,21 +35,9 @@ pub(super) fn standard_prices(price: &ModelPrice) -> [String; 3] {
     let cached = if price.cached_input_nano_usd_per_1k == 0 {
         "-".to_owned()
     } else {
-        dollars(price.cached_input_nano_usd_per_1k)
+        price_per_million(price.cached_input_nano_usd_per_1k)
     };
-    [dollars(price.input_nano_usd_per_1k), dollars(price.output_nano_usd_per_1k), cached]
-}
-
-/// Formats nano-USD per thousand tokens as dollars per million tokens.
-fn dollars(nano_per_1k: u64) -> String {
-    format!("${}", decimal(nano_per_1k, 6))
-}
-
-/// Formats nano-USD per thousand tokens as money per million tokens, e.g. `$2.50`. Fractions of a cent are kept, because
-/// a rounded unit price would be wrong.
-pub(super) fn money_per_million(nano_per_1k: u64) -> String {
-    let fraction = format!("{:06}", nano_per_1k % 1_000_000);
-    format!("${}.{:0<2}", base::format::count(nano_per_1k / 1_000_000), fraction.trim_end_matches('0'))
+    [price_per_million(price.input_nano_usd_per_1k), price_per_million(price.output_nano_usd_per_1k), cached]
 }
 
 /// Formats the parts of a price other than the three standard prices.
@@ -62,7 +51,7 @@ pub(super) fn extra_prices(price: &ModelPrice) -> String {
         (price.cache_write_1h_nano_usd_per_1k, "1-hour cache write"),
     ] {
         if let Some(nano) = nano.filter(|nano| *nano > 0) {
-            parts.push(format!("{label} {}", dollars(nano)));
+            parts.push(format!("{label} {}", price_per_million(nano)));
         }
     }
     for rate in &price.rates {
@@ -71,33 +60,23 @@ pub(super) fn extra_prices(price: &ModelPrice) -> String {
         let condition = class.into_iter().chain(above).collect::<Vec<_>>().join(" ");
         parts.push(format!(
             "{condition} {}/{}",
-            dollars(rate.input_nano_usd_per_1k),
-            dollars(rate.output_nano_usd_per_1k)
+            price_per_million(rate.input_nano_usd_per_1k),
+            price_per_million(rate.output_nano_usd_per_1k)
         ));
     }
     for field in &OPTIONAL_PRICES {
         let Some(value) = price.optional.get(field.name) else { continue };
         parts.push(match field.unit {
-            PriceUnit::Tokens | PriceUnit::Characters => format!("{} ${}/M", field.label, decimal(value, 6)),
-            PriceUnit::Each => format!("{} ${}", field.label, decimal(value, 9)),
+            PriceUnit::Tokens | PriceUnit::Characters => format!("{} {}/M", field.label, price_per_million(value)),
+            PriceUnit::Each => format!("{} {}", field.label, unit_price(value)),
             PriceUnit::Percent => format!("{} {value}%", field.label),
         });
     }
     for image in &price.images {
         let options = format!("{} {}", image.quality, image.size);
-        parts.push(format!("{} image ${}", options.trim(), decimal(image.nano_usd, 9)));
+        parts.push(format!("{} image {}", options.trim(), unit_price(image.nano_usd)));
     }
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
-}
-
-/// Formats a fixed-point number with `decimals` decimal places, without trailing zeros.
-fn decimal(number: u64, decimals: usize) -> String {
-    let digits = format!("{number:0>width$}", width = decimals + 1);
-    let (whole, part) = digits.split_at(digits.len() - decimals);
-    match part.trim_end_matches('0') {
-        "" => whole.to_owned(),
-        part => format!("{whole}.{part}"),
-    }
 }
 
 #[cfg(test)]
@@ -109,20 +88,17 @@ mod tests {
     fn prices_are_shown_per_million_tokens() {
         let price = json!({ "model": "gpt", "input_nano_usd_per_1k": 2_500_000, "source": "database" });
         let price = serde_json::from_value(price).unwrap();
-        assert!(render_list(&[price], &[]).ends_with("gpt    $2.5     $0        -         -     database  -"));
+        assert!(render_list(&[price], &[]).ends_with("gpt    $2.50    $0.00     -         -     database  -"));
         assert!(
             render_list(&[], &["gpt".to_owned()]).ends_with("gpt    -        -         -         -     no price  -")
-        );
-        assert_eq!(
-            (decimal(1, 6), decimal(30_000_000, 6), decimal(0, 6)),
-            ("0.000001".into(), "30".into(), "0".into())
         );
     }
 
     #[test]
     fn a_price_as_money_has_cents_and_is_not_rounded() {
         let amounts = [0, 75_000, 2_500_000, 1_200_000_000];
-        assert_eq!(amounts.map(money_per_million), ["$0.00", "$0.075", "$2.50", "$1,200.00"]);
+        assert_eq!(amounts.map(price_per_million), ["$0.00", "$0.075", "$2.50", "$1,200.00"]);
+        assert_eq!([1, 2_500_000_000].map(unit_price), ["$0.000000001", "$2.50"]);
     }
 
     #[test]
@@ -133,7 +109,7 @@ mod tests {
                 { "class": "standard", "above_tokens": 100_000, "input_nano_usd_per_1k": 500_000, "output_nano_usd_per_1k": 1 }],
         });
         let expected =
-            "cache write $0.125, batch $0.05/$0.25, above 100000 $0.5/$0.000001, in a region 110%, web search $0.01";
+            "cache write $0.125, batch $0.05/$0.25, above 100000 $0.50/$0.000001, in a region 110%, web search $0.01";
         assert_eq!(extra_prices(&serde_json::from_value(price).unwrap()), expected);
     }
 }

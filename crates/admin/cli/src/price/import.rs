@@ -178,9 +178,9 @@ mod tests {
         };
         let text = summary(&serde_json::from_value(result).unwrap()) + &describe_skipped(&selection);
         let rows: Vec<Vec<&str>> = text.lines().take(4).map(|line| line.split_whitespace().collect()).collect();
-        assert_eq!(rows[1], ["a", "new", "$2", "$5", "-", "-"]);
-        assert_eq!(rows[2], ["b", "changed", "$2", "->", "$3", "$5", "-", "-"]);
-        assert_eq!(rows[3], ["c", "kept", "$1", "(catalog:", "$3)", "$5", "-", "-"]);
+        assert_eq!(rows[1], ["a", "new", "$2.00", "$5.00", "-", "-"]);
+        assert_eq!(rows[2], ["b", "changed", "$2.00", "->", "$3.00", "$5.00", "-", "-"]);
+        assert_eq!(rows[3], ["c", "kept", "$1.00", "(catalog:", "$3.00)", "$5.00", "-", "-"]);
         for part in [
             "1 new, 1 changed, 1 kept, 1 unchanged. This was a dry run",
             "--replace",

@@ -135,7 +135,8 @@ impl SignInRejection {
     pub fn message(self) -> &'static str {
         match self {
             Self::TooMany => {
-                "This user has signed in too often. Use an existing sign-in, or try again when earlier ones have expired."
+                "This user has too many sign-in sessions. Use an existing session, or try again after older sessions \
+                 have expired."
             }
             Self::Unknown => {
                 "This user does not exist on the gateway. Ask an admin to create the user, or to add your domain to \

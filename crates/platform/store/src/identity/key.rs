@@ -132,8 +132,8 @@ impl NewKey {
         if self.ceiling() > self.priority() {
             return Err(StoreError::invalid(
                 "priority_ceiling",
-                "The priority ceiling must be a number less than or equal to the key's priority (0 is the highest \
-                 priority).",
+                "The priority ceiling is the highest priority that the key can request, and 0 is the highest. Set it \
+                 to a number that is less than or equal to the key's priority.",
             ));
         }
         self.limits.check()?;

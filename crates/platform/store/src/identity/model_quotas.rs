@@ -104,8 +104,8 @@ pub(super) fn set(
         if all.iter().any(|other| other.scope(owner) == new.scope(owner)) {
             return Err(StoreError::invalid(
                 "models",
-                "This model group has the same internal ID as an existing group. Change the model list of one of the \
-                 groups.",
+                "The quota cannot be saved, because its model list has the same hash as the model list of another \
+                 quota. Add or remove a model in one of the two lists.",
             ));
         }
         all.push(new);

@@ -45,7 +45,10 @@ pub enum AccountError {
     #[error("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")]
     NoAccount,
     /// The sign-up request did not accept the current terms.
-    #[error("Read and accept the current marketplace terms (version {TERMS_VERSION}) first.")]
+    #[error(
+        "You must accept the marketplace terms (version {TERMS_VERSION}) before you create an \
+                 account. Run `gateway marketplace enable` to read and accept them."
+    )]
     TermsOutdated,
     /// The gateway has accepted neither the buyer's nor the seller's terms.
     #[error(
@@ -63,7 +66,7 @@ pub enum AccountError {
     )]
     SignUpClosed,
     /// The marketplace verifies email addresses, and none was given.
-    #[error("An email address is required to receive the verification code, e.g. `--email ann@example.org`.")]
+    #[error("An email address is required to receive the verification code. Set `email` (CLI: --email).")]
     EmailRequired,
     /// Another account has the email address.
     #[error(

@@ -71,8 +71,8 @@ impl RuleFields {
         let Some(mode) = self.mode.filter(|_| !is_more) else {
             return Err(AdminError::invalid(
                 "mode",
-                "You can only set the mode when you change all guardrails together. To change other settings, specify \
-                 one guardrail.",
+                "When you update `all` guardrails, `mode` is required and is the only setting that you can change. To \
+                 change other settings, update one guardrail by name.",
             ));
         };
         for name in builtin::names() {

@@ -104,8 +104,8 @@ impl FilterFields {
         let named = self.named.pop();
         let previous_kind = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
         let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(previous_kind) else {
-            let problem = "These settings apply only to a rule that uses an external guardrail service. Specify the \
-                service's URL, e.g. in `guardrail`, `presidio` or `names`.";
+            let problem = "The request has settings for an external guardrail service, but this guardrail does not use \
+                 one. Remove those settings, or add the service's URL in a field such as `guardrail` or `presidio`.";
             return if self.is_given() { Err(AdminError::invalid("guardrail", problem)) } else { Ok(before) };
         };
         let kept = before.service().filter(|_| before.kind() == kind).cloned();
@@ -161,8 +161,8 @@ impl Settings {
             "openai_moderation" if service.key.is_empty() => {
                 return Err(AdminError::invalid(
                     "service_key",
-                    "OpenAI moderation requires an API key. Set `service_key` (`--service-key` in the CLI), e.g. to \
-                     `env:OPENAI_API_KEY`.",
+                    "OpenAI moderation requires an API key. Set `service_key`, e.g. to `env:OPENAI_API_KEY` (CLI: \
+                     --service-key).",
                 ));
             }
             _ => {}

@@ -18,8 +18,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas};
 
-const UNSUPPORTED_MESSAGE: &str = "You can only preview changes to the limits of models, keys, users, teams, quotas, profiles and \
-    schedules.";
+const UNSUPPORTED_MESSAGE: &str = "This change cannot be previewed. A preview supports only changes to limits: model \
+     limits, key, user and team limits, quotas, profiles and schedules.";
 
 /// The version that a change expects. A preview ignores it.
 #[derive(Deserialize, JsonSchema)]

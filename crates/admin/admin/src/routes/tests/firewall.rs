@@ -95,12 +95,8 @@ async fn an_invalid_change_is_reported_with_its_field() {
         ("email", json!({ "words": ["b"] }), "Guardrail \"email\" is invalid: this name belongs to a built-in rule"),
         ("email", json!({ "mode": "on" }), "`mode` must be one of disabled, monitor, redact, enforce."),
         ("email", json!({ "for": "user:ann", "mode": "monitor" }), "`for` must be `cluster`, `team:NAME`"),
-        ("email", json!({ "service_key": "env:K" }), "These settings apply only to a rule that uses"),
-        (
-            "all",
-            json!({ "mode": "monitor", "near": ["x"] }),
-            "You can only set the mode when you change all guardrails together.",
-        ),
+        ("email", json!({ "service_key": "env:K" }), "The request has settings for an external"),
+        ("all", json!({ "mode": "monitor", "near": ["x"] }), "When you update `all` guardrails, `mode` is required"),
         ("email", json!({ "moed": "monitor" }), "`moed` is not a known field."),
     ] {
         let (status, refused) = fixture.call("PUT", &format!("/firewall/rules/{name}"), body.clone()).await;

@@ -119,8 +119,8 @@ impl Store {
             let row = change.fetch_optional(sql(text).bind(name)).await?;
             if row.map_or(Ok(0), |row| row.unsigned("n"))? > 0 {
                 let problem = format!(
-                    "Profile \"{name}\" is in use. Assign its keys, users and teams another profile, or `--profile \
-                     none`, before you delete it."
+                    "Profile \"{name}\" cannot be deleted, because it is in use by API keys, users or teams. First \
+                     assign them another profile, or set their `profile` to null (CLI: --profile none)."
                 );
                 return Err(StoreError::Conflict { field: "profile", problem });
             }
@@ -179,7 +179,8 @@ pub(super) async fn apply_profile(
     let clash = |(row, value): &(&LimitRow, u64)| sets(&profile, row) && row.get(&profile) != *value;
     if let Some((row, _)) = asked.entries().find(clash) {
         let problem = format!(
-            "The limit `{}` is set by profile \"{name}\". Change the profile, or detach it with `--profile none`.",
+            "The limit `{}` is set by profile \"{name}\". Change the limit in the profile, or stop using the profile \
+             by setting `profile` to null (CLI: --profile none).",
             row.name
         );
         return Err(StoreError::invalid(row.name, problem));
