@@ -11,7 +11,9 @@ use crate::rig::{PATIENCE, app, begin_at, client_with, served, sized, until, usa
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{ChatReply, GatewayClient, Reply, Script};
+use store::db::Database;
+use store::db::sql::dynamic_sql;
+use support::{ChatReply, GatewayClient, Reply, Script, TestApp};
 
 const CHAT: &str = "/v1/chat/completions";
 
@@ -76,6 +78,21 @@ async fn when(client: &GatewayClient, batch: &str, is_so: impl Fn(&Value) -> boo
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     panic!("it never came to be so: {shown}");
+}
+
+/// Waits until exactly `count` batch lines in the gateway's database satisfy the SQL `condition`.
+async fn wait_for_lines(app: &TestApp, condition: &str, count: usize) {
+    let url = format!("sqlite:{}", app.gateway.data_dir().join("identity.db").display());
+    let database = Database::open(&url).await.unwrap();
+    let query = format!("SELECT line FROM batch_lines WHERE {condition}");
+    until(async || database.fetch_all(dynamic_sql(query.clone())).await.unwrap().len() == count).await;
+    database.close().await;
+}
+
+/// Waits until the batch worker has stopped starting lines, and has released all but the `running` lines.
+async fn wait_for_release(app: &TestApp, running: usize) {
+    // State 1 means that a worker has claimed the line.
+    wait_for_lines(app, "state = 1", running).await;
 }
 
 fn has_ended(batch: &Value) -> bool {
@@ -291,8 +308,7 @@ async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran
             );
         }
         when(&app.client, &batch, |batch| batch["status"] != "in_progress").await;
-        // Every node learns of the change within a second.
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        wait_for_release(&app, 2).await;
         app.upstream.open();
         let batch = ended(&app.client, &batch).await;
         let [answers, errors] = results(&app.client, &batch).await;

@@ -1,7 +1,7 @@
 //! Tests that a limit shared by three nodes is enforced exactly across the cluster under any failure. The tests rely on
 //! the upstream's own request count.
 
-use crate::rig::{GATEWAYD, PATIENCE, begin, replies, report, sized};
+use crate::rig::{GATEWAYD, PATIENCE, begin, replies, report, sized, until};
 use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
@@ -227,6 +227,21 @@ async fn a_limit_of_ten_permits_across_three_nodes_is_never_exceeded() {
     assert_eq!(cluster.upstream.stats().peak_in_flight, 10);
 }
 
+/// Waits until the leader has received every request that is now queued on a node.
+///
+/// A lease's age counts from when the node sent the last message that the leader acknowledged. A lease that is younger
+/// than this call therefore shows that the leader has processed a message that was sent after the requests were queued.
+async fn wait_for_leader_to_receive_queue(client: &GatewayClient) {
+    let queued_us = clock::boot_us();
+    let is_acknowledged = async || {
+        let queued_for = clock::elapsed_since(queued_us).as_secs_f64();
+        let lease_age = client.metrics().await.unwrap().sum("tokligence_lease_age_seconds", &[]);
+        // The age is zero if the node has no lease yet.
+        lease_age > 0.0 && lease_age < queued_for
+    };
+    until(is_acknowledged).await;
+}
+
 #[tokio::test]
 async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
     let one = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1));
@@ -243,8 +258,7 @@ async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
     let urgent = begin(&cluster.clients[0], sized("m", "0", 50), &[("x-tokligence-priority", "0".to_owned())]);
     let one_waits = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 1.0;
     cluster.clients[0].metrics_until(PATIENCE, one_waits).await.unwrap();
-    // Allow time for the node's demand to reach the leader.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    wait_for_leader_to_receive_queue(&cluster.clients[0]).await;
     cluster.upstream.release(1);
     cluster.upstream.wait_arrived(2).await;
     assert_eq!(crate::rig::served(&cluster.upstream)[1], "0");
@@ -297,8 +311,7 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
         pending.push(at(node, 1, &format!("high {node}")));
         let three = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 3.0;
         cluster.clients[node].metrics_until(PATIENCE, three).await.unwrap();
-        // Allow time for the node's demand to reach the leader.
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        wait_for_leader_to_receive_queue(&cluster.clients[node]).await;
         cluster.upstream.release(1);
         cluster.upstream.wait_arrived(11 + node as u64).await;
         assert_eq!(crate::rig::served(&cluster.upstream)[10 + node], format!("high {node}"));

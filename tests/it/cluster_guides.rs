@@ -224,8 +224,7 @@ async fn a_cluster_is_restored_elsewhere_by_following_the_guide() {
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
-    // The old cluster is considered gone once it has had no leader for a while.
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    // The restore requires the old nodes' peer ports to be closed, and `kill9` has waited for each process to exit.
     let ran = desk.follow(&cluster, "backup-and-restore", "## Restore a cluster".."## What a backup contains").await;
     assert_eq!(voters(&ran), 1, "{}", said(&ran));
     assert_eq!(desk.client("10.0.0.6:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);

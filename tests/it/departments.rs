@@ -109,7 +109,7 @@ async fn fail_closed_buys_nothing_while_the_marketplace_is_unavailable() {
         done(&app.gateway, &["marketplace", "allow", "key:test"]).await;
         served(&app.client, "x").await;
         market.kill9().await.unwrap();
-        // The outage must last for a while before the next request.
+        // The gateway checks the marketplace's health every five seconds, and only a purchase shows the result.
         tokio::time::sleep(Duration::from_secs(7)).await;
         let reply = app.client.chat(&asks("x")).await.unwrap();
         assert_eq!(reply.status, expected, "{mode}: {}", reply.json());
@@ -160,7 +160,7 @@ async fn a_preempted_response_counts_against_no_budget() {
             client.send(client.request(reqwest::Method::POST, "/v1/chat/completions").json(&body)).await
         });
         seller.upstream.wait_arrived(before + 1).await;
-        // Let the buyer's request run for a while first.
+        // Let the response start, which the buyer cannot see before the first token. An earlier preemption is free too.
         tokio::time::sleep(Duration::from_millis(500)).await;
         // The seller's own request takes the only concurrency permit.
         let own = crate::rig::begin(&seller.client, asks("own"), &[]);

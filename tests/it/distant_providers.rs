@@ -141,7 +141,7 @@ async fn a_connection_outlives_the_client_that_caused_it_to_open() {
     let abandoned = begin(&app.client, sized("m", "abandoned", 50), &[]);
     until(async || provider.link.connections_opened() == 1).await;
     abandoned.abort();
-    // Allow time for the handshake to complete over the slow link.
+    // No metric shows that the handshake has completed. A request that arrives earlier waits for the same connection.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_all_succeed(start_requests(&app.client, 1, Duration::ZERO).await).await;
     assert_eq!(provider.link.connections_opened(), 1);

@@ -147,7 +147,7 @@ async fn a_response_survives_a_node_restart_and_is_unknown_while_the_node_is_dow
     let cut = begin(&cluster.clients[0], hello(), &[(KEY, "cut".to_owned())]);
     cluster.upstream.wait_arrived(2).await;
     let waits = begin(&cluster.clients[1], hello(), &[(KEY, "cut".to_owned())]);
-    // Allow time for the retry to start waiting for the first request.
+    // No metric shows that the retry is waiting for the first request. A retry that arrives later has the same result.
     tokio::time::sleep(Duration::from_millis(100)).await;
     cluster.nodes[0].kill9().await.unwrap();
     assert!(cut.await.is_err(), "its client saw the connection break");

@@ -1,7 +1,8 @@
 //! Tests that a provider's own rate limits apply across all nodes. Requests that the provider would reject, or has
 //! rejected, wait in the gateway.
 
-use crate::rig::{GATEWAYD, report, sized};
+use crate::rig::{GATEWAYD, report, sized, until};
+use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use support::{Call, Cluster, ClusterBuilder, Pool, ProviderLimits, Reply, Script, Usage, clock};
@@ -95,7 +96,14 @@ async fn a_provider_rejection_on_one_node_queues_requests_on_all_nodes() {
     let others = async {
         cluster.upstream.wait_ended(1).await;
         // The other nodes learn about the rejection through the log, like any other entry.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        for client in &cluster.clients[1..] {
+            let has_learned = async || {
+                let (_, pool) = client.admin(Method::GET, "/pools/m?stale=true", None).await.unwrap();
+                // On a stalled machine, the backoff can end before it is seen.
+                pool["provider_rests_ms"].is_u64() || cluster.upstream.stats().requests > 1
+            };
+            until(has_learned).await;
+        }
         futures_util::future::join_all([1, 2, 1, 2].map(ask)).await
     };
     let (first, others) = tokio::join!(first, others);

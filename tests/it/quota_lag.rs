@@ -31,7 +31,7 @@ async fn a_lagging_follower_does_not_reject_a_request_that_the_leader_has_quota_
 
     // The first request reserves 100 tokens and will use 10, so the second has to wait for it.
     let second = begin(&client(follower), sized("m", "second", 100), &[]);
-    // Keep the follower isolated while the second request arrives.
+    // No metric shows requests that wait for reserved quota. A request that arrives later has the same result.
     tokio::time::sleep(Duration::from_millis(300)).await;
     cluster.isolate(follower, false);
     cluster.upstream.open();

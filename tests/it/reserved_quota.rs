@@ -68,7 +68,7 @@ async fn a_request_that_times_out_waiting_for_reserved_quota_gets_a_short_retry_
         refused.json()
     );
     let waits = begin(&client, sized("m", "x", 400), &[]);
-    // Allow time for the request to arrive while the quota is still reserved.
+    // No metric shows requests that wait for reserved quota. A request that arrives later has the same result.
     tokio::time::sleep(Duration::from_millis(100)).await;
     app.upstream.open();
     assert_eq!((first.await.unwrap().status, waits.await.unwrap().status), (200, 200));

@@ -94,8 +94,8 @@ async fn a_node_stopping_under_load_responds_on_every_accepted_connection() {
     let key = gateway.key().unwrap();
     let client = || GatewayClient::new(&gateway.base_url(), &key, "");
     let callers: Vec<_> = (0..CALLERS).map(|_| tokio::spawn(until_refused(client()))).collect();
-    // Let the load run before the shutdown.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let is_loaded = |metrics: &support::Metrics| metrics.sum("tokligence_requests_total", &[]) >= (10 * CALLERS) as f64;
+    client().metrics_until(PATIENCE, is_loaded).await.unwrap();
     gateway.sigterm().unwrap();
     assert_eq!(gateway.wait_exit(PATIENCE).await.unwrap().code(), Some(0));
     let mut broken = 0;

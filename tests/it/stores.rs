@@ -253,6 +253,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
         assert_eq!(reply.status, 200);
         usual = usual.max(reply.elapsed());
         spent += 30;
+        // Let the cached key expire, so that the baseline includes key lookups.
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
     let mut slowest_admin = Duration::ZERO;

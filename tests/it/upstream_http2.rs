@@ -82,7 +82,7 @@ async fn paused_clients_stall_neither_each_other_nor_other_requests() {
         assert_eq!(response.status(), 200);
         paused.push(response);
     }
-    // The provider needs time to fill the windows.
+    // No metric shows that the windows are full. This time also lets a gateway without flow control read too far ahead.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let others = async {
         assert_all_succeed(start_requests(&app.client, 3, Duration::ZERO).await).await;

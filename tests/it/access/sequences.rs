@@ -72,7 +72,8 @@ async fn random_actions_on_three_nodes_with_outages() {
                 for node in &nodes {
                     until(async || node.status("GET ~/profiles").await == 200).await;
                 }
-                // Nodes write revocations from the outage within this time. They must not be attributed to the next action.
+                // Nodes write revocations from the outage within this time. They must not be attributed to the next
+                // action, and no metric shows how many are pending.
                 tokio::time::sleep(Duration::from_secs(2)).await;
                 world.is_database_up = true;
             }

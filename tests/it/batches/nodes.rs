@@ -1,7 +1,7 @@
 //! Tests batches on a three-node cluster while nodes or the database crash. `make batches` runs the first test at full
 //! length.
 
-use super::{address, call, create, create_with, ended, has_ended, lines, results, upload, when};
+use super::{address, call, create, create_with, ended, has_ended, lines, results, upload, wait_for_release, when};
 use crate::rig::{GATEWAYD, app, report, served, sized, until};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -239,8 +239,7 @@ async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
     let batch = create(&app.client, &lines(20)).await;
     app.upstream.wait_arrived(3).await;
     app.gateway.sigterm().unwrap();
-    // Allow time for the batch runner to stop before the running lines complete.
-    sleep(Duration::from_millis(300)).await;
+    wait_for_release(&app, 1).await;
     app.upstream.open();
     app.gateway.wait_exit(crate::rig::PATIENCE).await.unwrap();
     assert_eq!(app.upstream.stats().requests, 3);

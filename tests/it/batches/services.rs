@@ -2,7 +2,7 @@
 //! tested against the official SDKs (`make sdk`).
 
 use super::budgets::CENT;
-use super::{address, call, create, create_with, ended, lines, results, when};
+use super::{address, call, create, create_with, ended, lines, results, wait_for_lines, wait_for_release, when};
 use crate::command::said;
 use crate::rig::{app, client_with, sized, until, usage_rows};
 use crate::user_management::{done, gateway};
@@ -92,7 +92,7 @@ async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite
     assert_eq!(quota(&app, "pending").await, 300 * CENT);
     assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
     // The provider's batch is recorded in the database just after the provider receives it.
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    wait_for_lines(&app, "remote <> ''", 3).await;
     app.gateway.kill9().await.unwrap();
     app.restart().await.unwrap();
     provider.upstream.open();
@@ -112,8 +112,7 @@ async fn provider_results_of_a_cancelled_batch_are_charged_and_returned() {
     provider.upstream.wait_in_flight(4).await;
     call(&app.client, Method::POST, &format!("{batch}/cancel")).await;
     until(async || batches_at(&provider).await[0]["status"] == "cancelling").await;
-    // Allow time for the provider's batch runner to notice the cancellation.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    wait_for_release(&provider, 4).await;
     provider.upstream.open();
     let batch = ended(&app.client, &batch).await;
     let [answers, errors] = results(&app.client, &batch).await;
